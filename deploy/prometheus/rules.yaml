@@ -1004,15 +1004,15 @@ groups:
       command: dwctl doctor
       runbook: docs/how-to/disks.md#recover-from-a-dead-metadata-disk
   - alert: MetadataSetAside
-    expr: max by (cluster, node) (dwd_meta_copy_set_aside) > 0
+    expr: max by (cluster, node) (dwd_meta_copy_set_aside_changes) > 0
     keep_firing_for: 1m
     labels:
       severity: critical
     annotations:
       summary: '{{ $labels.node }} has set aside changes that the cluster lacks'
-      description: The other node was restored from an older metadata copy, and started while this node was away. Acknowledged writes may be missing. Their fragments are kept for 14 days after the restore.
+      description: The cluster was recovered or restored from older metadata while this node was away. Acknowledged writes are missing. Their fragments are kept until you dismiss the changes.
       command: dwctl cluster recover history
-      runbook: docs/how-to/disks.md#take-back-the-changes-of-a-late-mirror
+      runbook: docs/how-to/quorum.md#rescue-the-later-changes
 - name: 'dwd: drills'
   rules:
   - alert: DrillFailed

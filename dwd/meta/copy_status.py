@@ -15,8 +15,14 @@ LOSS_SECONDS_MAX = 5.0
 
 SET_ASIDE = gauge(
     "dwd.meta.copy.set_aside",
-    "Sets of replicas that this node has set aside with later changes than the other node was restored with",
+    "Sets of replicas that this node has set aside with later changes than the cluster was recovered with",
     "{directory}",
+    needed_by=Audience.ON_CALL,
+)
+SET_ASIDE_CHANGES = gauge(
+    "dwd.meta.copy.set_aside_changes",
+    "Changes that this node has set aside and the cluster lacks; a directory that cannot be counted adds 1",
+    "{change}",
     needed_by=Audience.ON_CALL,
 )
 LAG = gauge(

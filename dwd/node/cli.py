@@ -27,7 +27,7 @@ from dwd.base.help_text import help_text
 from dwd.base.terminal import has_colours, terminal_width
 from dwd.base.user_files import STANDARD_INPUT, read_secret
 from dwd.base.version import VERSION
-from dwd.node.commands import slot
+from dwd.node.commands import set_aside, slot
 from dwd.node.commands.common import ConfigOption, JsonFlag, print_line, translate_argument_errors
 from dwd.node.commands.formats import about, examine, migrate, trial
 from dwd.node.commands.pod import pod
@@ -58,6 +58,7 @@ app.command()(examine)
 app.command()(migrate)
 app.command()(restore_metadata)
 app.command()(rejoin)
+app.add_typer(set_aside.app)
 app.add_typer(slot.app)
 app.add_typer(pod)
 

@@ -38,6 +38,8 @@ from dwd.node.features import FEATURES
 from dwd.node.identity.permissions import restrict_keys
 from dwd.node.identity.recover_identity import recover_if_expired
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
+from dwd.node.later_changes.notice import publish_later_changes
+from dwd.node.later_changes.survey import survey_marked
 from dwd.node.membership.recovery_record import finish_abandoned_recoveries
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
@@ -121,6 +123,7 @@ class Daemon:
         await network.require_compatible_peers(node_context)
         await rejoin_after_restore(node_context, network.channels)
         self._epochs = node_context.epochs
+        await survey_marked(node_context, network.channels)
         stack.callback(report_later_changes(node_context))
         await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
@@ -159,7 +162,7 @@ class Daemon:
         await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
-        _finish_recoveries(tasks, listeners.context, node_context.epochs, mirror_is_newer=mirror_is_newer)
+        _finish_recoveries(tasks, listeners.context, node_context, mirror_is_newer=mirror_is_newer)
         self._shutdown = shutdown
         self._readiness = tasks.spawn(self._finish_startup(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
@@ -234,13 +237,14 @@ class Daemon:
             await asyncio.sleep(self._notifier.ping_seconds)
 
 
-def _finish_recoveries(tasks: Tasks, context: FeatureContext, epochs: Epochs, *, mirror_is_newer: bool) -> None:
+def _finish_recoveries(tasks: Tasks, context: FeatureContext, node: NodeContext, *, mirror_is_newer: bool) -> None:
     async def finish() -> None:
-        await finish_restore(context, epochs.last_executed_order, mirror_is_newer=mirror_is_newer)
-        await finish_abandoned_recoveries(context, epochs)
+        await finish_restore(context, node.epochs.last_executed_order, mirror_is_newer=mirror_is_newer)
+        await finish_abandoned_recoveries(context, node.epochs)
 
     _ = tasks.spawn(finish(), name="recovery")
     _ = tasks.spawn(context.get(EmergencyOperators).register_all(context), name="emergency operators")
+    _ = tasks.spawn(publish_later_changes(node, context), name="later changes")
 
 
 async def _require_current_metadata(context: NodeContext, network: Network, storage: Storage) -> None:

@@ -5,6 +5,7 @@
     data_dir/set-aside/EPOCH/   EPOCH is the recovery that fenced the node, in hex
         replicas.json           where each usable replica's log ends, as a `NodeReport`
         log/ groups/            the Raft log and the databases, as they were in data_dir
+        later-changes later/    the changes that the cluster lacks (`dwd.node.later_changes.files`)
 
 Invariant: dwd never deletes these files. They may be the last copy of a group.
 """
@@ -12,7 +13,8 @@ Invariant: dwd never deletes these files. They may be the last copy of a group.
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack
+import shutil
+from contextlib import AsyncExitStack, closing
 from functools import partial
 from pathlib import Path
 
@@ -31,7 +33,9 @@ from dwd.raft.ports import Doubt, RecoveredLog, StateMachine
 from dwd.raft.quorum_loss.execution import list_group_members
 from dwd.raft.quorum_loss.plan import LastEntry, NodeReport, ReplicaReport, decode_report, encode_report
 from dwd.raft.quorum_loss.sole_voter import apply_sole_voter_state
+from dwd.runtime.files import Files
 from dwd.runtime.serial import ThreadLanes
+from dwd.runtime.system_errors import translate_os_error
 
 INDEX = "replicas.json"
 _log = structlog.get_logger("dwd.node")
@@ -109,6 +113,33 @@ class SetAsideReplicas:
         position = machine.copy_snapshot(path)
         generations.make_live(path)
         return position
+
+
+def copy_durably(files: Files, source: Path, target: Path) -> None:
+    """Replaces the directory `target` with a copy of `source`. It blocks. Raises NoSpace or StorageFailed."""
+    shutil.rmtree(target, ignore_errors=True)
+    try:
+        shutil.copytree(source, target)
+    except OSError as error:
+        shutil.rmtree(target, ignore_errors=True)
+        raise translate_os_error(error, f"copying {source}") from error
+    for path in target.rglob("*"):
+        if path.is_dir():
+            files.sync_directory(path)
+        else:
+            with closing(files.open(path)) as file:
+                file.sync()
+
+
+async def read_logs(context: NodeContext, directory: Path) -> dict[GroupId, RecoveredLog]:
+    """Returns the logs in a directory that was set aside. Raises Corrupt or StorageFailed."""
+    if not context.files.exists(directory / context.paths.log.name):
+        raise Corrupt("set_aside.no_log", f"{directory} has no log")
+    log = await _open_log(context, directory / context.paths.log.name)
+    try:
+        return dict(log.recovered())
+    finally:
+        await log.close()
 
 
 async def _open_log(context: NodeContext, directory: Path) -> RaftLog:

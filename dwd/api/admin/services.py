@@ -313,6 +313,12 @@ BUILT_IN_SERVICES = (
         },
     ),
     Service(
+        name="SetAside",
+        proto="set_aside",
+        build="dwd.node.later_changes.rpc.servicer:SetAsideServicer",
+        access={"ReadSetAsideObject": Access(nodes=True, effect=Effect.INSPECT)},
+    ),
+    Service(
         name="Placement",
         proto="placement",
         build="dwd.api.admin.rpc.placement:PlacementServicer",

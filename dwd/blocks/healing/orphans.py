@@ -15,7 +15,8 @@ So a copy that existed at the first read is either referenced by the second read
 it has not been rewritten since the first read, its block has all its fragments elsewhere, and the fragment that
 replaces it passes verification.
 
-A quorum recovery may lose rows that a machine which returns later still has. No orphan is removed for a while after it.
+A quorum recovery may lose rows that a machine which returns later still has. No orphan is removed for a while after it,
+nor while that machine reports such rows (`dwd.meta.set_aside_notices`).
 
 The grace period and both rules are measured with the timestamps in the shard's Raft log, so no clock jump can shorten
 the period. The results of the first read are saved until the second (`dwd.runtime.passes`).

@@ -137,18 +137,18 @@ RULES = (
     Rule(
         name="MetadataSetAside",
         condition=Threshold(
-            build_gauge_signal("dwd.meta.copy.set_aside", NODE), Is.ABOVE, 0, "Directories set aside: {value}"
+            build_gauge_signal("dwd.meta.copy.set_aside_changes", NODE), Is.ABOVE, 0, "Later changes set aside: {value}"
         ),
         severity=Severity.CRITICAL,
         for_seconds=0,
         clear_seconds=MINUTE,
         summary="{node} has set aside changes that the cluster lacks",
-        meaning="The other node was restored from an older metadata copy, and started while this node was away.",
-        impact="Acknowledged writes may be missing. Their fragments are kept for 14 days after the restore.",
-        diagnosis="Check when the restored node started. This node's log names the directory.",
+        meaning="The cluster was recovered or restored from older metadata while this node was away.",
+        impact="Acknowledged writes are missing. Their fragments are kept until you dismiss the changes.",
+        diagnosis="Run `dwd set-aside list` on that node, and check when the cluster was recovered.",
         command="dwctl cluster recover history",
-        mitigation="Run `dwd restore-metadata --take-back`, or delete the file `later-changes` in that directory.",
-        runbook="docs/how-to/disks.md#take-back-the-changes-of-a-late-mirror",
+        mitigation="On that node, run `dwd set-aside export DIR`, and then `dwd set-aside dismiss --yes`.",
+        runbook="docs/how-to/quorum.md#rescue-the-later-changes",
     ),
 )
 SECTIONS = {"Jobs and backups": RULES}

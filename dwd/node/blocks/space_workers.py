@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from dwd.api.admin.recoveries import list_recovery_records
+from dwd.base.clock import Clock
 from dwd.blocks.devices.fragments import Fragments
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.devices.volume_workers import SweptHere
@@ -17,6 +18,7 @@ from dwd.blocks.remote_tiers import TierStore
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.client import MetaClient
+from dwd.meta.set_aside_notices import count_later_changes
 from dwd.node.blocks.free_space import FreeSpaceWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.context import NodeContext
@@ -60,10 +62,13 @@ def build_space_workers(
             options=OrphanOptions(grace_seconds=settings.orphan_grace_seconds),
             passes=context.passes,
             tasks=tasks,
-            get_recovered_ms=partial(_find_last_recovery_ms, meta),
+            get_recovered_ms=partial(_find_last_recovery_ms, meta, clock),
         ),
     )
 
 
-def _find_last_recovery_ms(meta: MetaClient) -> int | None:
+def _find_last_recovery_ms(meta: MetaClient, clock: Clock) -> int | None:
+    """A recovery counts as still going on while any node has set aside later changes, which keeps their fragments."""
+    if count_later_changes(meta.view.topology()):
+        return clock.unix_ms()
     return max((record.ordered_unix_ms for record in list_recovery_records(meta.view.topology())), default=None)

@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import shutil
 from collections.abc import Callable
-from contextlib import closing
 from pathlib import Path
 
 import structlog
@@ -24,21 +23,21 @@ from dwd.base.errors import NotFound, SafetyRefused
 from dwd.base.escaping import quote_for_shell
 from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id, parse_hex_id
 from dwd.blocks.devices.fence import FENCE_FILE
-from dwd.meta.copy_status import SET_ASIDE
+from dwd.meta.copy_status import SET_ASIDE, SET_ASIDE_CHANGES
+from dwd.meta.set_aside_notices import LIST_COMMAND
 from dwd.net.rpc.channels import Channels
 from dwd.node.context import NodeContext
 from dwd.node.data_dir.paths import load_peers
+from dwd.node.later_changes.files import MARK, WORK, count_changes, list_marked
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
 from dwd.node.metadata_copy.fencing import set_copies_aside
 from dwd.node.metadata_copy.newer_mirror import TAKEN_BACK_BY, build_restore_order
 from dwd.node.metadata_copy.search import TAKING_BACK, ask_devices
-from dwd.node.set_aside import INDEX, set_replicas_aside
+from dwd.node.set_aside import INDEX, copy_durably, set_replicas_aside
 from dwd.raft.quorum_loss.plan import NodeReport, RecoveryOrder, decode_report
 from dwd.raft.rpc.epoch_check import fetch_order
-from dwd.runtime.files import Files
-from dwd.runtime.system_errors import translate_os_error
 
-LATER_CHANGES = "later-changes"
+LATER_CHANGES = MARK
 _log = structlog.get_logger("dwd.node")
 
 
@@ -66,18 +65,29 @@ def has_later_changes(report: NodeReport, order: RecoveryOrder | None) -> bool:
 
 def report_later_changes(context: NodeContext) -> Callable[[], None]:
     """Logs and exports the later changes that wait for the operator. Returns a function that ends the export."""
-    files, root = context.files, context.paths.set_aside
-    names = files.list(root) if files.exists(root) else []
-    marks = [mark for name in names if files.exists(mark := root / name / LATER_CHANGES)]
-    for mark in marks:
+    files = context.files
+    directories = list_marked(files, context.paths.set_aside)
+    for directory in directories:
         _log.error(
-            "this node has set aside later changes than the other node was restored with",
+            "this node has set aside later changes than the cluster was recovered with",
+            changes=count_changes(files, directory),
             hint=(
-                f"to get them back, stop this node and run `{TAKEN_BACK_BY} {quote_for_shell(mark.parent)}`, which "
-                f"sets aside all changes since the restore; to do without them, delete {mark}"
+                f"run `{LIST_COMMAND}`; with two nodes, you can also stop this node and run "
+                f"`{TAKEN_BACK_BY} {quote_for_shell(directory)}`, which sets aside all changes since the recovery"
             ),
         )
-    return SET_ASIDE.watch(lambda: [(sum(map(files.exists, marks)), {})])
+
+    def count_waiting() -> list[int]:
+        return [count_changes(files, directory) for directory in directories if files.exists(directory / MARK)]
+
+    unwatch_directories = SET_ASIDE.watch(lambda: [(len(count_waiting()), {})])
+    unwatch_changes = SET_ASIDE_CHANGES.watch(lambda: [(sum(count_waiting()), {})])
+
+    def unwatch() -> None:
+        unwatch_changes()
+        unwatch_directories()
+
+    return unwatch
 
 
 async def take_replicas_back(context: NodeContext, directory: Path) -> tuple[NodeReport, Path]:
@@ -90,7 +100,7 @@ async def take_replicas_back(context: NodeContext, directory: Path) -> tuple[Nod
     report = _read_usable_report(context, directory)
     order = build_restore_order(context, _list_peers(context), {}, ordered_by=TAKEN_BACK_BY)
     marker, staging = paths.data / TAKING_BACK, paths.data / f"{TAKING_BACK}.new"
-    await asyncio.to_thread(_copy_durably, files, directory, staging)
+    await asyncio.to_thread(copy_durably, files, directory, staging)
     if not files.exists(marker):
         files.write_durably(marker, hex_id(order.epoch).encode())
     await asyncio.to_thread(_reset_devices, context)
@@ -102,7 +112,8 @@ async def take_replicas_back(context: NodeContext, directory: Path) -> tuple[Nod
     for mark in filter(files.exists, (directory / LATER_CHANGES, marker)):
         files.remove(mark)
         files.sync_directory(mark.parent)
-    await asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True)
+    for copy in (staging, directory / WORK):
+        await asyncio.to_thread(shutil.rmtree, copy, ignore_errors=True)
     return report, former
 
 
@@ -149,18 +160,3 @@ def _reset_devices(context: NodeContext) -> None:
     _, faults = ask_devices((device.path for device in context.settings.devices), remove_fence, CALL_SECONDS)
     for fault in faults:
         _log.warning("cannot reset the device's layout fence", error=fault)
-
-
-def _copy_durably(files: Files, source: Path, target: Path) -> None:
-    shutil.rmtree(target, ignore_errors=True)
-    try:
-        shutil.copytree(source, target)
-    except OSError as error:
-        shutil.rmtree(target, ignore_errors=True)
-        raise translate_os_error(error, f"copying {source}") from error
-    for path in target.rglob("*"):
-        if path.is_dir():
-            files.sync_directory(path)
-        else:
-            with closing(files.open(path)) as file:
-                file.sync()

@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import restores_pb2
     from dwd.pb.admin.v1 import reviews_pb2
     from dwd.pb.admin.v1 import runbooks_pb2
+    from dwd.pb.admin.v1 import set_aside_pb2
     from dwd.pb.admin.v1 import settings_pb2
     from dwd.pb.admin.v1 import shards_pb2
     from dwd.pb.admin.v1 import siem_pb2
@@ -1091,6 +1092,10 @@ class AdminMethods(ABC):
     def read_object(self, *, bucket: str | None = None, key: str | None = None, etag: str | None = None, start: int | None = None, end: int | None = None) -> Iterator[bulk_pb2.ObjectChunk]:
         'Streams a byte range of an object. Errors: Conflict (the ETag has changed).'
         return self._call('bulk', 'Bulk', 'ReadObject', {'bucket': bucket, 'key': key, 'etag': etag, 'start': start, 'end': end}, changing=False)
+
+    def read_set_aside_object(self, *, name: str | None = None, group: int | None = None, bucket: str | None = None, key: str | None = None, version_stamp: int | None = None, customer_key: bytes | None = None) -> Iterator[set_aside_pb2.SetAsideObjectPart]:
+        "Returns an object's metadata, and then its content. Only the node itself can call this method, so the caller needs read access to the node's key. Errors: NotFound, Corrupt, Unavailable.\n\nname: The name of a directory in data_dir/set-aside.\n\nversion_stamp: The version's internal ID.\n\ncustomer_key: The SSE-C key. It is used only if the object needs one."
+        return self._call('set_aside', 'SetAside', 'ReadSetAsideObject', {'name': name, 'group': group, 'bucket': bucket, 'key': key, 'version_stamp': version_stamp, 'customer_key': customer_key}, changing=False)
 
     def rehearse_migrations(self) -> upgrades_pb2.MigrationRehearsal:
         'Runs the pending migrations on a copy of each group, without changing anything. The call takes as long as the migrations do.'

@@ -306,6 +306,7 @@ FIRING = [
     ("sql-sandbox", "warning", "can use the network", sandbox(Protection.NO_NETWORK, Protection.LANDLOCK)),
     ("sql-sandbox", "advice", "n2: SQL workers lack no-forks, so", sandbox(Protection.NO_FORKS)),
     ("sql-sandbox", "advice", "lack no-new-privileges", sandbox(Protection.NO_NEW_PRIVILEGES)),
+    ("later-changes", "critical", "20 later changes", second("nodes", later_changes=20)),
     ("audit-gap", "critical", "has spooled 3 events", second("nodes", audit_waiting=3)),
     ("audit-gap", "warning", "n2: 1 audit event lost", second("nodes", audit_lost=1)),
     ("failover-not-ready", "warning", "region us: no key", sound(readiness=(MISSING_KEY,))),

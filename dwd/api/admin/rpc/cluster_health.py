@@ -9,6 +9,7 @@ from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.ids import AUDIT_GROUP, group_kind
 from dwd.base.units import counted, format_time
 from dwd.cluster.decommission.rpc.node_reports import is_far_behind
+from dwd.meta.set_aside_notices import LIST_COMMAND
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
@@ -88,6 +89,9 @@ def _list_node_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
             )
         if node.full:
             yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"
+        if node.later_changes:
+            changes = counted(node.later_changes, "later change")
+            yield f"node {name} has set aside {changes} that the cluster lacks; next, on {name}: {LIST_COMMAND}"
 
 
 def _list_group_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:

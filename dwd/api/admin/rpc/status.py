@@ -31,6 +31,7 @@ from dwd.cluster.survival.rpc.verdicts import encode_worst_loss
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
+from dwd.meta.set_aside_notices import count_later_changes
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import Alarm, Life, get_expiry_alarm, get_validity_period
 from dwd.net.pki.trust import authority_name
@@ -178,6 +179,7 @@ def merge_node_statuses(
     """
     _add_nodes(reply, topology, replies)
     _add_maintenance_and_failover(reply, topology)
+    _add_later_changes(reply, topology)
     _add_devices(reply, topology, replies)
     _add_groups(reply, dict.fromkeys((*groups, *awaited)), replies.values())
     _add_quarantines(reply, replies)
@@ -239,6 +241,12 @@ def _add_maintenance_and_failover(reply: pb.ClusterStatusReply, topology: Topolo
             infos[node].maintenance_reason = absence.notice.reason
     for node in list_absences(topology, AbsenceKind.FAILOVER).keys() & infos.keys():
         infos[node].failed_over = True
+
+
+def _add_later_changes(reply: pb.ClusterStatusReply, topology: Topology) -> None:
+    counts = count_later_changes(topology)
+    for row, info in zip(topology.nodes, reply.nodes, strict=True):
+        info.later_changes = counts.get(row.node, 0)
 
 
 def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, replies: dict[NodeId, pb.NodeStatusReply]) -> None:

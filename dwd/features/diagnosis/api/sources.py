@@ -69,6 +69,7 @@ async def read_status_facts(context: FeatureContext) -> Addition:
             failed_over=node.failed_over,
             audit_waiting=node.audit_waiting if node.HasField("audit_waiting") else None,
             audit_lost=node.audit_lost,
+            later_changes=node.later_changes,
         )
         for node in reply.nodes
     )

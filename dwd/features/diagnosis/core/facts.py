@@ -39,6 +39,8 @@ class Node:
     audit_waiting: int | None = None
     """The number of audit events that the node has spooled while it cannot reach the audit log."""
     audit_lost: int = 0
+    later_changes: int = 0
+    """The number of changes that the node has set aside after a recovery."""
 
 
 @frozen

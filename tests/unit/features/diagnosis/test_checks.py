@@ -47,6 +47,7 @@ from tests.support.features.diagnosis import (
 
 QUIET = [
     ("audit-gap", DOWN),
+    ("later-changes", DOWN),
     ("failover-not-ready", sound(readiness=())),
     ("implicit-rights", sound(rights=[])),
     ("older-region-access", sound(older_regions=[])),

@@ -33,6 +33,19 @@ def no_leader(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "later-changes",
+    "A node has set aside changes that the cluster lacks",
+    "Acknowledged writes are missing, and only that node can export them.",
+    Source.STATUS,
+)
+def later_changes(facts: Facts) -> Iterator[DoctorFinding]:
+    for node in facts.nodes:
+        if node.later_changes:
+            evidence = f"{counted(node.later_changes, 'later change')} set aside after a recovery"
+            yield critical(node.name, evidence, f"dwd set-aside list # on {node.name}")
+
+
+@check(
     "few-voters",
     "A Raft group has fewer than three voters",
     "A single node failure makes the group unavailable.",
@@ -127,4 +140,4 @@ def no_witness(facts: Facts) -> Iterator[DoctorFinding]:
         yield advice("federation", evidence, "dwctl region invite NAME --witness")
 
 
-CHECKS = (no_leader, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine, no_witness)
+CHECKS = (no_leader, later_changes, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine, no_witness)

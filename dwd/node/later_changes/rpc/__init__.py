@@ -1,0 +1,1 @@
+"""The SetAside service, and its client."""
