@@ -194,6 +194,12 @@ FIRING = [
     ("settings-differ", "warning", "true on n2", second("machines", settings={"raft.lease_reads": "true"})),
     ("debug-log", "advice", "n2", second("machines", settings={"telemetry.log_level": "debug"})),
     ("no-leader", "critical", "5 of 5 voters are reachable", voters(*NAMES, has_leader=False)),
+    (
+        "split-votes",
+        "warning",
+        "n1 votes in 1 group; n2 votes in 1 group",
+        sound(nodes=SOUND.nodes[:2], groups=(Group(group=0, voters=("n1",)), Group(group=1, voters=("n2",)))),
+    ),
     ("few-voters", "warning", "group 7: only 2 voters", voters("n1", "n2")),
     ("few-voters", "advice", "only 1 node", replace(voters("n1"), nodes=SOUND.nodes[:1])),
     ("even-voters", "warning", ": 4 voters", replace(voters(*NAMES[:4]), nodes=zones("abcde").nodes)),

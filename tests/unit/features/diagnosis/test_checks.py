@@ -72,6 +72,7 @@ QUIET = [
     ("debug-log", second("machines", settings={"telemetry.log_level": "error"})),
     ("no-leader", DOWN),
     ("few-voters", voters("n1", "n2", "n3")),
+    ("split-votes", replace(voters("n1"), nodes=SOUND.nodes[:2])),
     ("even-voters", voters("n1", "n2")),
     ("one-zone", sound(nodes=SOUND.nodes[:1])),
     ("voters-in-one-zone", zones("aaabb")),

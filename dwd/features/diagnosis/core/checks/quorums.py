@@ -63,6 +63,19 @@ def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "split-votes",
+    "The Raft groups have their only voters on different nodes",
+    "The crash of either node stops some groups.",
+    Source.STATUS,
+)
+def split_votes(facts: Facts) -> Iterator[DoctorFinding]:
+    votes = Counter(group.voters[0] for group in facts.groups if len(group.voters) == 1)
+    if len(facts.nodes) < SAFE_VOTERS and len(votes) > 1:
+        evidence = "; ".join(f"{name} votes in {counted(count, 'group')}" for name, count in votes.most_common())
+        yield warning("cluster", evidence, f"dwctl failover leader --all-of {votes.most_common()[-1][0]}")
+
+
+@check(
     "even-voters",
     "A Raft group has an even number of voters",
     "The extra voter adds no fault tolerance, and each commit waits for one more acknowledgment.",
@@ -140,4 +153,14 @@ def no_witness(facts: Facts) -> Iterator[DoctorFinding]:
         yield advice("federation", evidence, "dwctl region invite NAME --witness")
 
 
-CHECKS = (no_leader, later_changes, few_voters, even_voters, one_zone, voters_in_one_zone, shared_machine, no_witness)
+CHECKS = (
+    no_leader,
+    later_changes,
+    few_voters,
+    split_votes,
+    even_voters,
+    one_zone,
+    voters_in_one_zone,
+    shared_machine,
+    no_witness,
+)
