@@ -8,19 +8,10 @@ from functools import partial
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.vote_handover import hand_over_votes
-from dwd.raft.core.state import VoteStage
-from dwd.raft.core.types import Role
 from tests.sim.process import SimNode
 from tests.sim.watching import Checker
+from tests.support.raft.handover_steps import STEPS, find_step
 
-STEPS = (
-    "asked",
-    "joint on the voter",
-    "joint on the mirror",
-    "final on the voter",
-    "final on the mirror",
-    "mirror campaigns",
-)
 FAULTS = (
     "voter crashes",
     "voter loses power",
@@ -38,21 +29,6 @@ class HandingNode(SimNode):
     async def _prepare_stop(self, host, client):
         await host.drain_leaderships()
         await hand_over_votes(host, client.view, self.clock, seconds=HAND_OVER_SECONDS)
-
-
-def find_step(state):
-    """Returns the step of a handover that this replica has just reached, or None."""
-    configuration, is_new = state.configuration, state.configurations.index > state.commit
-    is_voter = [member.replica for member in configuration.voters()] == [state.replica]
-    if state.transfer is not None and state.transfer.vote is VoteStage.ASKED:
-        return "asked"
-    if configuration.is_joint:
-        return "joint on the mirror" if is_voter else "joint on the voter"
-    if is_voter and state.role is Role.CANDIDATE:
-        return "mirror campaigns"
-    if is_new and is_voter and state.role is Role.FOLLOWER:
-        return "final on the mirror"
-    return "final on the voter" if state.has_given_up_vote else None
 
 
 class Handovers(Checker):
