@@ -49,6 +49,7 @@ QUICK = {
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
     "split": "--objects 50_000 --seconds 4",
+    "handover": "--rounds 2",
     "migration": "--rounds 1",
     "migrations": "--objects 200_000",
     "groups": "--groups 50 100",
