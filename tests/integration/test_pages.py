@@ -197,6 +197,36 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
     require_pictures(three)
 
 
+def install_pair(machines: Machines) -> None:
+    machines.found(2)
+    Reader(machines, "set-up-two-machines").through()
+    machines.run(f"{PICTURES} && dwctl bucket create photos && dwctl object cp -r pictures dwd://photos/2019")
+
+
+def test_page_about_two_machines_works_as_it_is_written(machines: Machines) -> None:
+    install_pair(machines)
+    Reader(machines, "reboot-two-machines-in-turns").through()
+    machines.run("dwctl wait cluster=healthy heal=done && dwctl failover leader --all-of n2 --yes")
+    machines.run("dwctl wait cluster=healthy heal=done")
+    machines.daemons.pop("n1").end(signal.SIGKILL)
+    shutil.rmtree(machines.root / "operator")
+    page = Reader(machines, "continue-without-a-dead-machine")
+    page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
+    page.through()
+    require_pictures(machines)
+    machines.run("dwctl object cp pictures/a/1.jpg dwd://photos/new.jpg")
+
+
+def test_page_about_a_third_machine_works_as_it_is_written(machines: Machines) -> None:
+    install_pair(machines)
+    page = Reader(machines, "make-failover-automatic")
+    machines.configure("n3", SETTINGS.format(number=3) + page.settings)
+    page.values["TOKEN"] = re.findall(r"dwd1\.\S+", page.through("join-token"))[0]
+    page.through()
+    machines.daemons.pop("n1").end(signal.SIGKILL)
+    require_pictures(machines)
+
+
 def install_with_data_disk(machines: Machines, nodes: int) -> None:
     """Installs a cluster whose devices are outside /var/lib/dwd, and stores the pictures."""
     for number in range(1, nodes + 1):
