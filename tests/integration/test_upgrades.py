@@ -81,6 +81,19 @@ def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_fin
     assert most_away(absences(traffic.seen)) == 1
 
 
+def test_two_nodes_are_upgraded_from_the_tagged_release_and_then_without_interruption(tmp_path: Path) -> None:
+    with serving(tmp_path, TAGGED, THIS, NEXT, nodes=2) as (lab, traffic):
+        lab.ask("upgrade", "start", THIS, "--waive", "quorum", *AT_ONCE)  # its voter cannot hand over the vote
+        await_release(lab, THIS)
+        lab.ask("upgrade", "finalize", "--yes")
+        lab.ask("bucket", "set-profile", BUCKET, "auto", "--allow-fallback", "--yes")
+        lab.ask("wait", "cluster=healthy", "heal=done")
+        await_requests(traffic)
+        before = len(traffic.seen.requests)
+        upgrade(lab, NEXT)
+    assert [request for request in traffic.seen.requests[before:] if request.failed][:3] == []
+
+
 def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_that(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
         upgrade(lab, THIS)
