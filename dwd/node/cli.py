@@ -41,6 +41,14 @@ if TYPE_CHECKING:
     from dwd.node.setup.initialise import Initialised
     from dwd.runtime.config.sections import Node
 
+HEADINGS = {
+    "Start a store on this machine": ("quickstart", "server"),
+    "Set up a cluster": ("config", "check-config", "init", "join", "run"),
+    "Recover": ("operator-issue", "recover-identity", "restore-metadata", "rejoin", "set-aside"),
+    "Upgrade and deploy": ("about", "slot", "examine", "trial", "migrate", "pod"),
+}
+"""The sections of `dwd --help`, in the order in which an operator first needs them."""
+
 app = typer.Typer(
     name="dwd",
     help="Run a node of a dwd storage cluster. Use dwctl to manage the cluster.",
@@ -48,7 +56,7 @@ app = typer.Typer(
     add_completion=False,
     pretty_exceptions_enable=False,
     rich_markup_mode=None,
-    context_settings={"help_option_names": ["-h", "--help"]},
+    context_settings={"help_option_names": ["-h", "--help"], "obj": HEADINGS},
 )
 app.command()(quickstart)
 app.command()(server)
