@@ -95,7 +95,7 @@ def _check_layout(client: Client, _ready: str) -> Seen:
     status = cluster_status(client)
     # A new node is up a moment before it has registered its devices.
     with_devices = {device.node for device in status.devices}
-    if bare := [node.name or node.id for node in status.nodes if node.id not in with_devices]:
+    if bare := [node.name or node.id for node in status.nodes if node.id not in with_devices and not node.arbiter]:
         return Seen(holds=False, found=f"no device is registered on {join_first_few(bare)}")
     layout = client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest(), seconds=STATUS_SECONDS)
     if not layout.epoch:

@@ -337,7 +337,9 @@ def _build_node_table(status: admin_pb2.ClusterStatusReply) -> Table:
         clock = f"{node.clock_offset_seconds * 1000:+.0f} ms{' off' if node.clock_off else ''}" if is_up else "-"
         sync = f"{node.sync_seconds * 1000:.1f} ms{' slow' if node.disk_slow else ''}" if node.sync_seconds else "-"
         membership = node.standing if node.standing not in {"", "active"} else ""
-        state = ", ".join(filter(None, (node.state, "full" if node.full else "", membership)))
+        state = ", ".join(
+            filter(None, (node.state, "full" if node.full else "", membership, "arbiter" if node.arbiter else ""))
+        )
         rows.append((node.name, state, node.zone or "-", node.s3, node.grpc, memory, lag, clock, sync, node.id))
     return table("nodes", columns, rows)
 

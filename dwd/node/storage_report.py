@@ -40,7 +40,8 @@ disk_lookup = per_node(DiskLookup)
 
 
 def add_storage(context: FeatureContext, reply: Any) -> None:
-    """Fills in the NodeStatusReply's `storage`, and the disks of its devices."""
+    """Fills in the NodeStatusReply's `storage`, the disks of its devices, and whether it is meant to have none."""
+    reply.node.arbiter = not context.device_paths
     lookup, storage = disk_lookup(context), reply.storage
     storage.machine = lookup.machine
     storage.data_disks.extend(encode_disk_sets(lookup.find(context.paths.data)))

@@ -1230,6 +1230,7 @@ COMMENTS = {
     'dwd.admin.v1.Neighbour': 'A byte range of a shared block, and the key that stored it.',
     'dwd.admin.v1.NewBuckets': 'The default access settings for new buckets.',
     'dwd.admin.v1.NewBuckets.classic': 'If true, uses the S3 defaults from before April 2023: ACLs are enabled and public access is not blocked.',
+    'dwd.admin.v1.NodeInfo.arbiter': 'True if the node is configured to have no devices. False if it does not respond.',
     'dwd.admin.v1.NodeInfo.audit_lost': 'The number of audit events that the node failed to write to the audit log since its daemon started.',
     'dwd.admin.v1.NodeInfo.audit_waiting': "The number of audit events in the node's spool. Present only if the node cannot write to the audit log.",
     'dwd.admin.v1.NodeInfo.certificate': 'The certificate that the node reports. Absent if the node does not respond.',

@@ -63,7 +63,7 @@ def test_two_nodes_and_an_arbiter_serve_through_the_crash_of_each(make_cluster, 
     arbiter.dwd("join", "-", stdin=cluster.dwctl("node", "join-token").good().json["token"] + "\n").good()
 
     def wait_until_any_node_may_fail():
-        wait_for(cluster, "cluster=healthy", "heal=done")
+        wait_for(cluster, "cluster=healthy", "layout=ready", "heal=done")
         for name in ("n1", "n2", "n3"):
             until(f"{name} may fail", lambda name=name: cluster.dwctl("what-if", "--node", name).code == 0)
 
@@ -71,6 +71,7 @@ def test_two_nodes_and_an_arbiter_serve_through_the_crash_of_each(make_cluster, 
         daemon = stack.enter_context(arbiter.daemon())
         arbiter.wait_ready(daemon)
         wait_until_any_node_may_fail()
+        assert "waiting for a device" not in cluster.dwctl("why", "n3", json_out=False).out
         with Load(cluster, "data") as load:
             for name in ("n1", "n2"):
                 until("writes succeed", load.more(9))

@@ -123,6 +123,7 @@ def _convert_node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeS
         maintenance_until_unix_ms=node.maintenance_until_unix_ms,
         maintenance_reason=node.maintenance_reason,
         failed_over=node.failed_over,
+        is_arbiter=node.arbiter,
     )
 
 

@@ -103,7 +103,8 @@ def _explain_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[
     if node.state == "up":
         for entry in devices:
             yield from device.list_wait_reasons(snapshot, entry)
-    if all(entry.state in GONE for entry in devices):
+    may_be_arbiter = node.is_arbiter or (node.state != "up" and not devices)
+    if not may_be_arbiter and all(entry.state in GONE for entry in devices):
         why = (
             f"all its devices are {', '.join(sorted({entry.state for entry in devices}))}" if devices else "it has none"
         )

@@ -28,6 +28,7 @@ class NodeSnapshot:
     """When the node's maintenance ends, or 0 if it is not in maintenance."""
     maintenance_reason: str = ""
     failed_over: bool = False
+    is_arbiter: bool = False
     unapplied: tuple[str, ...] = ()
     """The settings that have not taken effect on this node. `unapplied_why` gives the reason."""
     unapplied_why: str = ""

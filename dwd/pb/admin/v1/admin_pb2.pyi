@@ -565,6 +565,7 @@ class NodeInfo(_message.Message):
     CHILD_FAILURE_AGE_SECONDS_FIELD_NUMBER: _builtins.int
     CHILD_MEMORY_BYTES_FIELD_NUMBER: _builtins.int
     CHILD_CPU_SECONDS_FIELD_NUMBER: _builtins.int
+    ARBITER_FIELD_NUMBER: _builtins.int
     LATER_CHANGES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
@@ -615,6 +616,8 @@ class NodeInfo(_message.Message):
     """The resident memory of all gateway workers and device processes, in bytes. `memory_bytes` does not include it."""
     child_cpu_seconds: _builtins.float
     """The CPU time of those that are running. `cpu_seconds` does not include it."""
+    arbiter: _builtins.bool
+    """True if the node is configured to have no devices. False if it does not respond."""
     later_changes: _builtins.int
     """The number of changes that the node has set aside after a recovery, and that no operator has dismissed."""
     @_builtins.property
@@ -661,11 +664,12 @@ class NodeInfo(_message.Message):
         child_failure_age_seconds: _builtins.float | None = ...,
         child_memory_bytes: _builtins.int | None = ...,
         child_cpu_seconds: _builtins.float | None = ...,
+        arbiter: _builtins.bool = ...,
         later_changes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "largest_child_bytes", b"largest_child_bytes", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "arbiter", b"arbiter", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__audit_waiting: _TypeAlias = _typing.Literal["audit_waiting"]  # noqa: Y015
     _WhichOneofArgType__audit_waiting: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting"]  # noqa: Y015

@@ -54,7 +54,11 @@ def later_changes(facts: Facts) -> Iterator[DoctorFinding]:
 def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
     if 0 < len(facts.nodes) < SAFE_VOTERS:
         evidence = f"only {counted(len(facts.nodes), 'node')}"
-        yield advice("cluster", evidence, "dwctl node join-token # add nodes until there are three")
+        yield advice(
+            "cluster",
+            evidence,
+            "dwctl node join-token # add nodes until there are three; the third can be a small arbiter without devices",
+        )
         return
     for group in facts.groups:
         if 0 < len(group.voters) < SAFE_VOTERS:
