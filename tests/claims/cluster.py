@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from random import Random  # noqa: TID251 - seeded, in a test
 
 from dwd.base.units import MIB
-from tests.claims.claims import SURVIVED, Question, add_status_claim, ask, prove, resume_repair
+from tests.claims.claims import SURVIVED, Question, add_status_claim, ask, prove
 from tests.claims.hosts import DEAD_AFTER_SECONDS, METADATA_DISK, FalseClaim, Shape, Site
+from tests.claims.script import Script
 from tests.support.daemons.harness import clock, until
 
 PROFILES = ("replica-2", "replica-3", "rs-2-1", "rs-2-2", "rs-3-2", "none")
-STEPS = ("grow", "shrink", "dead disk", "unfinished repair", "node down", "split")
+STEPS = ("grow", "shrink", "dead disk", "unfinished repair", "node down", "split", "reboot", "take turns")
+PAIR_STEPS = ("reboot", "take turns", "take turns", "grow", "dead disk", "split")
+"""The steps of an installation with two data nodes, which has few failures to spare."""
+INSTALLATIONS = {(1, 0): 3, (2, 0): 8, (2, 1): 3, (3, 0): 4, (4, 0): 1, (5, 0): 1}
+"""How often each number of nodes with devices, and of arbiters, is drawn."""
 QUESTIONS = 8
 FULL_SHARE = 0.62
 """How full the fullest device of a full cluster is. Clients are refused from about 0.85."""
@@ -33,12 +39,17 @@ class Scenario:
     def __init__(self, site, random):
         self.site, self.random = site, random
         self.zones = random.choice(("a", "a", "ab", "abc"))
-        self.shares_disks, self.is_full = random.random() < 0.25, random.random() < 0.2
+        ((self.data_nodes, self.arbiters),) = random.choices([*INSTALLATIONS], [*INSTALLATIONS.values()])
+        self.has_defaults = site.has_default_timers = random.random() < 0.35
+        self.shares_disks, self.is_full = random.random() < 0.25, random.random() < 0.2 and not self.has_defaults
+        site.heeds_conditions = random.random() < 0.5
         self.profiles, self.is_settled = ["auto"], True
 
     def run(self):
         site, random = self.site, self.random
-        shapes = [self.draw_shape(number) for number in range(random.choice((1, 2, 2, 3, 3, 3, 4, 5)))]
+        shapes = [self.draw_shape(number) for number in range(self.data_nodes)]
+        if site.source is None:  # releases before 1.5 have no arbiters
+            shapes += [Shape(self.zones[-1], disks=(), devices=(), is_arbiter=True)] * self.arbiters
         site.report(f"cluster: {shapes}")
         site.add_hosts(shapes)
         self.wait_settled()
@@ -46,8 +57,9 @@ class Scenario:
         site.write()
         if self.is_full:
             self.fill()
-        for step in random.sample(STEPS, random.choice((0, 1, 1, 2))):
+        for step in random.sample(PAIR_STEPS if self.data_nodes == 2 else STEPS, random.choice((0, 1, 1, 2))):
             self.take_step(step)
+            Script(site).regain_access()
         if self.is_settled:
             self.wait_settled()
             self.check_promises()
@@ -78,6 +90,8 @@ class Scenario:
     # -- the cluster and its history -----------------------------------------------------------------------------
 
     def draw_shape(self, number):
+        if self.has_defaults:
+            return Shape(self.zones[number % len(self.zones)], disks=(), devices=())
         random, count = self.random, self.random.choice((1, 1, 2, 2, 3))
         disks = tuple(random.choice((160, 160, 224, 320)) for _ in range(count))
         devices = [random.randint(METADATA_DISK, count) if self.shares_disks else n for n in range(1, count + 1)]
@@ -87,6 +101,8 @@ class Scenario:
         site, other = self.site, self.random.choice((*PROFILES, "", "", ""))
         until("a bucket is created", lambda: site.dwctl("bucket", "create", "auto").good())
         site.buckets.append("auto")
+        if self.random.random() < 0.4 and site.dwctl("bucket", "create", "fallback", "--allow-fallback").code == 0:
+            site.buckets.append("fallback")
         if other and site.dwctl("bucket", "create", other, "--profile", other).code == 0:
             site.buckets.append(other)
             self.profiles.append(other)
@@ -110,19 +126,50 @@ class Scenario:
             is_taken, self.is_settled = True, self.is_settled and random.random() < 0.5
         elif step == "shrink" and len(running) > 2 and self.is_settled and not self.is_full:
             is_taken = self.remove_node(name)
+        elif step in {"reboot", "take turns"} and self.is_settled:
+            for host in random.sample(running, min(len(running), 1 if step == "reboot" else 2)):
+                self.reboot(host, with_clients=step == "take turns" and len(running) > 1)
+            is_taken, self.is_settled = True, random.random() < 0.5
         elif step == "split":
             is_taken = site.dwctl("shard", "split", "1", "--at", "auto/0010", "--yes").code == 0
         elif step in {"dead disk", "unfinished repair", "node down"}:
             if step == "unfinished repair":
                 site.dwctl("worker", "set", "blocks.repair", "--pause")
+                site.is_repair_paused = True
             question = Question(nodes=(name,)) if step == "node down" else Question(devices=(device,))
             is_taken = self.test_claim(question, only_if_serving=True)
             self.is_settled &= not is_taken
             if is_taken and step == "unfinished repair":
                 site.dwctl("device", "retire", device, "--force", "--yes", "--no-wait")
             elif step == "unfinished repair":
-                resume_repair(site)
+                site.resume_repair()
         site.report(f"{step}: {'done' if is_taken else 'not possible'}")
+
+    def reboot(self, host, *, with_clients):
+        """Stops a node of a settled cluster cleanly. Meanwhile, clients read, and follow what a refusal prints."""
+        site = self.site
+        self.wait_settled()
+        site.report(f"switching {host.name} off")
+        host.switch_off()
+        if with_clients and site.source is None:
+            if "none" not in self.profiles:
+                site.read_all()
+            for bucket in site.buckets:
+                self.write_as_told(bucket)
+        host.start()
+
+    def write_as_told(self, bucket):
+        """Writes to a bucket, after running the command that a refusal prints. Only a named profile may refuse."""
+        if not (refusal := self.site.find_refusal(bucket)):
+            return
+        printed = re.findall(r"run `(dwctl .*?)`", refusal)
+        if bucket == "fallback" or (bucket == "auto" and (not printed or len(self.site.list_running()) > 1)):
+            raise FalseClaim(f"{bucket} refuses a write while one node is off: {refusal}")
+        if printed:
+            script = Script(self.site)
+            script.regain_access()
+            script.run(printed)
+            self.site.write(buckets=[bucket])
 
     def remove_node(self, name):
         """Shrinks the cluster, if its buckets can follow. The node is drained first, or dies first."""
@@ -135,6 +182,7 @@ class Scenario:
             return False
         until(f"{name} is removed", lambda: site.dwctl("node", "remove", name, "--force", "--yes").good(), seconds=180)
         site.hosts[name].kill()
+        site.hosts[name].is_on = False
         return True
 
     def wait_settled(self):
@@ -144,7 +192,7 @@ class Scenario:
     def write_during_rebuild(self):
         """Keeps writing until the lost devices count as dead, and repair has done what it can."""
         site, repaired, idle_since = self.site, None, clock.monotonic() + DEAD_AFTER_SECONDS
-        resume_repair(site)
+        site.resume_repair()
         while clock.monotonic() < idle_since + 10:
             used = sum(device["used_bytes"] or 0 for device in site.read_status()["devices"]) // (8 * MIB)
             if used != repaired:

@@ -10,7 +10,7 @@ from tests.claims.run import find_missing
 from tests.support.sampling import by_form
 
 SEEDS_PER_TEST = 6
-TWO_NODES = "2"
+TWO_NODES = "16"
 """A seed that draws two nodes, and loses one of them."""
 TWO_REGIONS = "25"
 """A seed that draws two regions of one node, and loses one while it has a backlog."""
