@@ -172,7 +172,7 @@ async def run_commands(world, commands, *, has_quorums):
             case ["node", "join-token"]:
                 for number in range(NEW_NODES_MAX):
                     world.add_node("abc"[number % 3], [1])
-            case ["node", "remove", name, "--force"]:
+            case ["node", "remove", name, "--force", *_]:
                 world.remove_node(int(name.removeprefix("n")))
             case ["device", "retire", device, "--force"]:
                 world.set_device_state(parse_hex_id(device), DeviceState.LOST)

@@ -228,7 +228,9 @@ class WriteCheck:
         yield from self._list_removals(loss, missing)
 
     def _list_removals(self, loss: Loss, missing: Collection[DeviceView]) -> Iterator[str]:
+        """Yields the removals. A node's rebuild waits for all other missing devices, so only the last one may wait."""
         running = self._snapshot.list_running_nodes() - loss.stopped
-        for name in self._hardware.list_names({view.node for view in missing} - running):
-            yield f"dwctl node remove {quote_for_shell(name)} --force"
         yield from (f"dwctl device retire {hex_id(view.device)} --force" for view in missing if view.node in running)
+        names = self._hardware.list_names({view.node for view in missing} - running)
+        for name in names:
+            yield f"dwctl node remove {quote_for_shell(name)} --force" + ("" if name == names[-1] else " --no-wait")

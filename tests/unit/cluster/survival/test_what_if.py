@@ -53,6 +53,11 @@ async def test_recovery_starts_with_a_credential_from_a_survivor():
     assert not WhatIf((await build_world(3)).take_snapshot()).ask(Loss(nodes=frozenset({1}))).commands
 
 
+async def test_only_the_last_of_several_removals_waits_for_the_rebuild():
+    verdict = judge((await build_world(3, profile="replica-3")).take_snapshot(), 2, 3)
+    assert verdict.commands[-2:] == ("dwctl node remove n2 --force --no-wait", "dwctl node remove n3 --force")
+
+
 async def test_second_node_protects_the_metadata_only_while_it_is_caught_up():
     world = await build_world(2)
     assert judge(world.take_snapshot(), 1).commands[0].startswith("dwctl cluster recover plan")
