@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.test_mirror import connect, fill, plan_without_quorum, wait_for_mirror
 from tests.support.daemons.clients import content
 from tests.support.daemons.harness import Cluster, Ran, dwd, until
+from tests.support.daemons.mirror import connect, fill, plan_without_quorum, wait_for_mirror
 from tests.support.daemons.quorum_loss import BUCKET, apply, kill_at_once, start_fenced
 
 MIB = 1 << 20

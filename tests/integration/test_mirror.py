@@ -19,25 +19,11 @@ from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.node.metadata_copy.manifest import read_manifest
 from dwd.runtime.os_files import OsFiles
-from tests.support.daemons.clients import SIZES, client_at, content
+from tests.support.daemons.clients import SIZES, content
 from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
+from tests.support.daemons.mirror import KEYS, OBJECT_BYTES, connect, fill, plan_without_quorum, wait_for_mirror
 from tests.support.daemons.quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
-
-OBJECT_BYTES = 300_000
-KEYS = ("a", "k", "z")
-
-
-def connect(cluster: Cluster, name: str) -> Any:
-    s3 = cluster.document["s3"]
-    return client_at(s3, s3["endpoints"][cluster.names.index(name)])
-
-
-def fill(cluster: Cluster) -> None:
-    s3 = connect(cluster, "n1")
-    s3.create_bucket(Bucket=BUCKET)
-    for key in KEYS:
-        s3.put_object(Bucket=BUCKET, Key=key, Body=content(key, OBJECT_BYTES))
 
 
 def check_serves(cluster: Cluster, name: str, small_keys: tuple[str, ...] = ()) -> None:
@@ -47,17 +33,6 @@ def check_serves(cluster: Cluster, name: str, small_keys: tuple[str, ...] = ()) 
     until("a write is accepted", lambda: s3.put_object(Bucket=BUCKET, Key="new", Body=b"new"))
     for key, body in expected.items():
         assert until("it is read", lambda key=key: s3.get_object(Bucket=BUCKET, Key=key))["Body"].read() == body
-
-
-def wait_for_mirror(cluster: Cluster) -> None:
-    def is_mirrored(group: dict[str, Any]) -> bool:
-        return sorted((m["role"], m["in_sync"]) for m in group["members"]) == [("learner", True), ("voter", False)]
-
-    until("every group has a voter and a mirror in sync", lambda: all(map(is_mirrored, groups(cluster))))
-
-
-def plan_without_quorum(cluster: Cluster) -> dict[str, Any]:
-    return until("a plan is made", lambda: cluster.dwctl("cluster", "recover", "plan").good().json)
 
 
 @pytest.mark.campaign
