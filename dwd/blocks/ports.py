@@ -43,6 +43,10 @@ class BlockStore(Protocol):
         """
         ...
 
+    def count_nodes(self, block: StoredBlock) -> int:
+        """Returns how many nodes store fragments of the block. Raises Unavailable if this node lacks its layout."""
+        ...
+
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
         """Schedules the deletion of uncommitted blocks, without waiting.
 

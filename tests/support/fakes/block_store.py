@@ -65,6 +65,9 @@ class FakeBlockStore:
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
         return tuple(replace(block, wanted=policy.profile) for block in blocks)
 
+    def count_nodes(self, block: StoredBlock) -> int:
+        return 1
+
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
         for block in blocks:
             self.discarded.append(block.block)

@@ -12,6 +12,7 @@ from dwd.base.blocks import Owner
 from dwd.base.errors import Busy
 from dwd.base.policy import Goal, Policy
 from dwd.blocks.expected_fragments import locate_fragments
+from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.healing.core.needs import assess_block, cluster_state_of
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.one_node_writes import (
@@ -136,6 +137,17 @@ async def test_one_of_three_nodes_never_writes_alone(tmp_path):
         cluster.kill(3)
         with pytest.raises(Busy):
             await put(cluster, LENIENT)
+
+
+async def test_bundle_on_two_nodes_is_not_rewritten_onto_two_devices_of_one(tmp_path):
+    async with open_cluster(tmp_path, Permission.ALLOWED, devices=2) as cluster:
+        worker, old = (
+            BundleRewriter(meta=None, store=cluster.stores[1], clock=cluster.clock),
+            await put(cluster),
+        )
+        cluster.kill(2)
+        new = await put(cluster)
+        assert (worker._is_weaker(new, old), worker._is_weaker(new, new)) == (True, False)
 
 
 async def test_conversion_never_writes_on_one_node(tmp_path):
