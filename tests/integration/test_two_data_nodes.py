@@ -30,7 +30,7 @@ def test_command_in_the_refusal_lets_one_node_write_until_repair_adds_the_copies
     s3 = client_at(cluster.document["s3"], f"http://{cluster.node('n1')['s3']}")
     s3.create_bucket(Bucket="data")
     cluster.dwctl("bucket", "create", "strict", "--profile", "replica-2").good()
-    s3.put_object(Bucket="data", Key="old", Body=BODY)
+    s3.put_object(Bucket="strict", Key="old", Body=BODY)
     cluster.act("kill", "n2")
 
     with pytest.raises(ClientError) as refusal:
@@ -38,7 +38,7 @@ def test_command_in_the_refusal_lets_one_node_write_until_repair_adds_the_copies
     _, *words = refusal.value.response["Error"]["Message"].split("`")[1].split()
     cluster.dwctl(*words).good()
     s3.put_object(Bucket="data", Key="put", Body=BODY)
-    s3.copy_object(Bucket="data", Key="copy", CopySource="data/old")
+    s3.copy_object(Bucket="data", Key="copy", CopySource="strict/old")
     upload = {"Bucket": "data", "Key": "parts"}
     upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
     etag = s3.upload_part(**upload, PartNumber=1, Body=BODY)["ETag"]
