@@ -144,7 +144,7 @@ def _load(config: Path | None) -> tuple[Settings, dict[Path, Summary]]:
     """Returns the settings, and the summary of each directory. Raises Unavailable if one is not counted yet."""
     from dwd.node.config.load import load
     from dwd.node.data_dir.paths import paths_of
-    from dwd.node.later_changes.files import list_directories, read_summary
+    from dwd.node.later_changes.files import list_offered, read_summary
     from dwd.runtime.os_files import OsFiles
 
     settings, files, summaries = load(config, os.environ), OsFiles(), {}
@@ -152,7 +152,7 @@ def _load(config: Path | None) -> tuple[Settings, dict[Path, Summary]]:
     if not os.access(paths.data, os.R_OK | os.X_OK):
         hint = "run it on a node, as root or as the daemon's user"
         raise NotFound("set_aside.unreadable", f"cannot read {paths.data}", hint=hint)
-    for directory in list_directories(files, paths.set_aside):
+    for directory in list_offered(files, paths.set_aside):
         if (summary := read_summary(files, directory)) is None:
             hint = "start this node and the others; if they run, this node's log says why; restart it to try again"
             raise Unavailable("set_aside.not_counted", f"the changes in {directory} are not counted yet", hint=hint)

@@ -81,6 +81,14 @@ def list_marked(files: Files, root: Path) -> list[Path]:
     return [directory for directory in list_directories(files, root) if files.exists(directory / MARK)]
 
 
+def list_offered(files: Files, root: Path) -> list[Path]:
+    """Returns the directories to list and export, newest first. Dismissed ones count only if no other is left.
+
+    An export gives a key's file name to the first version that it meets.
+    """
+    return (list_marked(files, root) or list_directories(files, root))[::-1]
+
+
 def read_summary(files: Files, directory: Path) -> Summary | None:
     """Returns None if the changes have not been counted yet, or if the file is damaged."""
     try:

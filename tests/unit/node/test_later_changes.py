@@ -13,9 +13,10 @@ from dwd.meta.set_aside_notices import build_notice_name
 from dwd.node.blocks import space_workers
 from dwd.node.later_changes import export
 from dwd.node.later_changes.cutoffs import Cutoff, find_cutoff
-from dwd.node.later_changes.files import CHANGES, ChangeKind, LaterChange
+from dwd.node.later_changes.files import CHANGES, MARK, SUMMARY, ChangeKind, LaterChange, Summary, list_offered
 from dwd.node.later_changes.rpc.client import ObjectHead
 from dwd.raft.quorum_loss.plan import GroupPlan, RecoveryPlan
+from dwd.runtime.os_files import OsFiles
 
 
 def make_log(terms, group=1):
@@ -82,3 +83,14 @@ def test_orphans_are_kept_while_a_member_has_later_changes(notice_of, expected) 
     topology = SimpleNamespace(nodes=[SimpleNamespace(node=1)], settings=(), setting=lambda name: stored.get(name, ""))
     meta = SimpleNamespace(view=SimpleNamespace(topology=lambda: topology))
     assert space_workers._find_last_recovery_ms(meta, SimpleNamespace(unix_ms=lambda: 777)) == expected
+
+
+def test_newest_changes_come_first_and_dismissed_ones_never_stand_in_for_them(tmp_path) -> None:
+    first, second, third = (tmp_path / name for name in "123")
+    for directory in (first, second, third):
+        (directory / SUMMARY).parent.mkdir(parents=True)
+        (directory / SUMMARY).write_bytes(to_json(Summary(objects=1)))
+    assert list_offered(OsFiles(), tmp_path) == [third, second, first]
+    for directory in (second, third):
+        (directory / MARK).touch()
+    assert list_offered(OsFiles(), tmp_path) == [third, second]
