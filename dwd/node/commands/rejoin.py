@@ -74,16 +74,17 @@ def _print_outcome(directory: Path, summary: Summary | None, config: Path | None
         print_line(json.dumps({"set_aside": str(directory), "later_changes": asdict(summary) if summary else None}))
         return
     option = format_config_option(config)
-    has_changes = summary is not None and bool(summary.total or summary.error)
+    has_changes = summary is not None and bool(summary.total or summary.error or summary.warnings)
     print_line(f"moved this node's replicas to {directory}; its devices keep their fragments")
     if summary is None:
         print_line("warning: they may have later changes that the cluster lacks, which could not be counted yet")
         print_line("once this node and the others run, `dwctl status` and the alert MetadataSetAside report any")
     elif has_changes:
-        print_line("warning: they have later changes that the cluster lacks; do not delete them yet")
+        have = "have" if summary.total else "may have"
+        print_line(f"warning: they {have} later changes that the cluster lacks; do not delete them yet")
         print_summary(directory, summary)
     else:
-        print_line("found nothing newer in them than the cluster was recovered with")
+        print_line("found nothing newer in their objects, buckets, users, keys, policies and settings")
     print_line("if a shard was not recovered, `dwctl cluster recover plan` takes it from there once this node runs")
     print_line(f"next: dwd run{option} (or start the service)")
     if has_changes:

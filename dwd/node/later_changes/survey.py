@@ -1,7 +1,7 @@
 """Compares replicas that were set aside with the recovery's plan, and writes the list of their later changes.
 
-Invariants: the replicas' databases are only copied. The mark is removed only if all of them could be examined, and
-none has a later change.
+Invariants: the replicas' databases are only copied. The mark is removed only if all of them could be examined back
+to the recovery, and none has a later change.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class _Survey:
             warnings=tuple(sorted(self._warnings)),
             error="; ".join(self._errors),
         )
-        if summary.total or summary.error:
+        if summary.total or summary.error or not self._warnings.isdisjoint({_OLD_CONFIGURATION, _OLD_DELETIONS}):
             self._files.write_durably(directory / SUMMARY, to_json(summary))
             return
         shutil.rmtree(directory / WORK, ignore_errors=True)

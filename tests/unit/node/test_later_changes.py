@@ -11,7 +11,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.json_form import to_json
 from dwd.meta.set_aside_notices import build_notice_name
 from dwd.node.blocks import space_workers
-from dwd.node.later_changes import export
+from dwd.node.later_changes import export, survey
 from dwd.node.later_changes.cutoffs import Cutoff, find_cutoff
 from dwd.node.later_changes.files import CHANGES, MARK, SUMMARY, ChangeKind, LaterChange, Summary, list_offered
 from dwd.node.later_changes.rpc.client import ObjectHead
@@ -94,3 +94,11 @@ def test_newest_changes_come_first_and_dismissed_ones_never_stand_in_for_them(tm
     for directory in (second, third):
         (directory / MARK).touch()
     assert list_offered(OsFiles(), tmp_path) == [third, second]
+
+
+@pytest.mark.parametrize(("warning", "is_kept"), [(survey._INEXACT, False), (survey._OLD_CONFIGURATION, True)])
+def test_alert_stays_when_older_changes_cannot_be_ruled_out(tmp_path, monkeypatch, warning, is_kept) -> None:
+    monkeypatch.setattr(survey._Survey, "_list_changes", lambda self, *_: self._warnings.add(warning) or ())
+    (tmp_path / MARK).touch()
+    survey._Survey(SimpleNamespace(files=OsFiles()), tmp_path, None).run({}, ())
+    assert (tmp_path / MARK).exists() is is_kept
