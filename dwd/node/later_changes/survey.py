@@ -11,14 +11,15 @@ import os
 import shutil
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from pathlib import Path
 
 import structlog
 
-from dwd.base.errors import Corrupt, DwError
+from dwd.base.errors import Corrupt, DwError, NoSpace
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, group_kind, parse_hex_id, stamp_ms
 from dwd.base.json_form import to_json
+from dwd.base.units import format_bytes
 from dwd.meta.core.control import read
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, ChangesPage
 from dwd.meta.core.shard.read_changes import read_change_feed
@@ -196,10 +197,19 @@ class _Survey:
     def _open(self, group: GroupId) -> AbstractContextManager[Reader]:
         return open_copy(self._files, self._directory, group, self._context.vfs)
 
+    def _require_space(self, source: Path) -> None:
+        """Raises NoSpace unless a copy of `source` leaves room for the replicas that this node has yet to fetch."""
+        aside, live = (_measure(path) for path in (source.parent, self._context.paths.groups))
+        needed = _measure(source) + max(0, aside - live)
+        if self._files.free_bytes(self._directory)[0] < needed:
+            message = f"examining it needs {format_bytes(needed)} of free space in data_dir; free that, and restart dwd"
+            raise NoSpace("storage.no_space", message)
+
     def _copy_and_apply(self, log: RecoveredLog) -> None:
         """Copies a database, and applies its whole log. A crash may have left the database behind the log."""
         context, root = self._context, self._directory / GROUPS
         source = get_group_directory(self._directory / context.paths.groups.name, log.group)
+        self._require_space(source)
         copy_durably(self._files, source, get_group_directory(root, log.group))
         databases = Databases(root, cluster=context.identity.cluster_id, files=self._files, vfs=context.vfs)
         with closing(databases), closing(databases.open(log.group)) as machine:
@@ -210,3 +220,13 @@ class _Survey:
             for start in range(0, len(entries), APPLIED_AT_ONCE):
                 machine.apply(entries[start : start + APPLIED_AT_ONCE])
             machine.checkpoint()
+
+
+def _measure(directory: Path) -> int:
+    """Returns the size of all files below a directory that may be missing or in use."""
+    size = 0
+    for parent, _, names in os.walk(directory):
+        for name in names:
+            with suppress(FileNotFoundError):
+                size += Path(parent, name).stat().st_size
+    return size

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.json_form import to_json
 from dwd.meta.set_aside_notices import build_notice_name
 from dwd.node.blocks import space_workers
@@ -102,3 +102,19 @@ def test_alert_stays_when_older_changes_cannot_be_ruled_out(tmp_path, monkeypatc
     (tmp_path / MARK).touch()
     survey._Survey(SimpleNamespace(files=OsFiles()), tmp_path, None).run({}, ())
     assert (tmp_path / MARK).exists() is is_kept
+
+
+def test_survey_leaves_room_for_the_new_replicas(tmp_path) -> None:
+    for name in ("one", "two"):
+        (tmp_path / "groups" / name).mkdir(parents=True)
+        (tmp_path / "groups" / name / "state.db").write_bytes(bytes(100))
+
+    def require_space(free):
+        files, paths = SimpleNamespace(free_bytes=lambda _: (free, 1_000)), SimpleNamespace(groups=tmp_path / "live")
+        survey._Survey(SimpleNamespace(files=files, paths=paths), tmp_path, None)._require_space(
+            tmp_path / "groups/one"
+        )
+
+    require_space(300)
+    with pytest.raises(NoSpace, match="300 B"):
+        require_space(299)
