@@ -127,9 +127,8 @@ class ErasureBlockStore:
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, len(data))
-        write = partial(
-            self._write, data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback
-        )
+        options = {"fall_back": policy.allow_fallback, "is_fixed": one_node_writes.has_fixed_profile(policy)}
+        write = partial(self._write, data, wanted, layout, owner, deadline, policy.goal, **options)
         try:
             with tracing.span("blocks.write", scheme=wanted.scheme, bytes=len(data)):
                 try:
@@ -171,6 +170,7 @@ class ErasureBlockStore:
         *,
         fall_back: bool = False,
         exactly: bool = False,
+        is_fixed: bool = True,
     ) -> StoredBlock:
         if not 0 < len(data) <= PACKED_BLOCK_BYTES_MAX:
             raise InvalidArgument("blocks.block_size", f"invalid block size: {len(data)} bytes")
@@ -181,7 +181,7 @@ class ErasureBlockStore:
             for target_goal in goals
             for scheme, rules in self._plan_attempts(wanted, refusers, fall_back=fall_back, exactly=exactly)
         )
-        last_attempts = () if exactly else self._plan_one_node_attempts(wanted, owner.bucket, refusers)
+        last_attempts = () if is_fixed else self._plan_one_node_attempts(wanted, owner.bucket, refusers)
         for scheme, rules in chain(attempts, last_attempts):
             encoded = encode_block(self.new_block_id(), scheme, data, layout, owner)
             try:
@@ -194,7 +194,7 @@ class ErasureBlockStore:
             telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
         can_enable = (
-            not exactly and self._judge_one_node_write(wanted, owner.bucket, refusers) is Permission.NOT_ENABLED
+            not is_fixed and self._judge_one_node_write(wanted, owner.bucket, refusers) is Permission.NOT_ENABLED
         )
         raise self._build_write_error(wanted, goal, refusers, can_enable=can_enable)
 

@@ -69,10 +69,13 @@ def judge_one_node_writes(bucket: str, policy: Policy, stored: Topology, active_
 
 
 def has_arbiter(topology: Topology) -> bool:
-    """Returns whether two nodes with devices have a further node without any, whose purpose is automatic failover."""
+    """Returns whether two nodes with devices have a further node without any, whose purpose is automatic failover.
+
+    A node whose devices are all retired is none: it may only be waiting for a new disk.
+    """
     with_devices = {row.node for row in topology.devices if row.state is not DeviceState.RETIRED}
     active = {row.node for row in topology.nodes if row.standing is NodeStanding.ACTIVE}
-    return len(with_devices) == NODES_MAX and bool(active - with_devices)
+    return len(with_devices) == NODES_MAX and bool(active - {row.node for row in topology.devices})
 
 
 def explain_demand(bucket: str, policy: Policy, stored: Stored) -> str:
@@ -81,6 +84,9 @@ def explain_demand(bucket: str, policy: Policy, stored: Stored) -> str:
         return "is under a compliance framework"
     if policy.goal is not Goal.NONE:
         return "has a survival goal"
-    if policy.profile not in {"", AUTO} and not policy.allow_fallback:
-        return f"has the profile {policy.profile} without a fallback"
-    return ""
+    return f"has the profile {policy.profile} without a fallback" if has_fixed_profile(policy) else ""
+
+
+def has_fixed_profile(policy: Policy) -> bool:
+    """Returns whether the policy names a profile, and allows no other."""
+    return policy.profile not in {"", AUTO} and not policy.allow_fallback

@@ -20,6 +20,7 @@ from dwd.blocks.placement.one_node_writes import (
     ONE_NODE_WRITES,
     Mode,
     Permission,
+    has_arbiter,
     judge_one_node_writes,
 )
 from dwd.blocks.store import StoreOptions
@@ -27,6 +28,7 @@ from dwd.cluster.failover.core.preflight import run_preflight_checks
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.meta.core.control.rows import DeviceState
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.survival_worlds import build_world
 
@@ -184,3 +186,19 @@ async def test_two_nodes_and_an_arbiter_keep_serving_at_their_defaults(lost):
     world.choose_members()
     snapshot = replace(world.take_snapshot(), active_version=gates.ONE_NODE_WRITES)
     assert WhatIf(snapshot).judge(Loss(nodes=frozenset({lost}))).outcome is Outcome.SERVES
+
+
+async def test_storage_class_with_a_fixed_profile_is_refused_in_a_bucket_that_may_write_on_one_node(tmp_path):
+    async with open_cluster(tmp_path, Permission.ALLOWED) as cluster:
+        cluster.kill(2)
+        with pytest.raises(Busy):
+            await put(cluster, Policy(profile="replica-2"))
+
+
+async def test_node_whose_disks_are_retired_is_no_arbiter():
+    topology = (await build_world(3)).take_snapshot().topology
+    third = [row for row in topology.devices if row.node == 3]
+    others = [row for row in topology.devices if row.node != 3]
+    assert has_arbiter(replace(topology, devices=tuple(others)))
+    retired = [replace(row, state=DeviceState.RETIRED) for row in third]
+    assert not has_arbiter(replace(topology, devices=(*others, *retired)))
