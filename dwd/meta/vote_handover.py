@@ -18,8 +18,8 @@ from dwd.raft.status import GroupStatus
 from dwd.raft.telemetry import HANDED_OVER
 from dwd.runtime.concurrency import for_each_concurrent
 
-CATCH_UP_FACTOR = 10
-"""How many times its usual limit a stop may wait for a mirror that responds, but is not ready yet."""
+CATCH_UP_SECONDS = 10.0
+"""How long a stop may wait for a mirror that responds, but is not ready yet. Supervisors allow for it (`[stop]`)."""
 CONTACT_SECONDS = 2.0
 RETRY_SECONDS = 0.1
 GROUPS_AT_ONCE = 64
@@ -72,7 +72,7 @@ class _StoppingVoter:
     def _has_time(self, waiting: list[GroupStatus]) -> bool:
         peers = (peer for status in waiting for peer in status.members if peer.member.replica != status.replica)
         is_mirror_running = any(peer.last_contact_seconds < CONTACT_SECONDS for peer in peers)
-        return self._elapsed() < self._seconds * (CATCH_UP_FACTOR if is_mirror_running else 1)
+        return self._elapsed() < max(self._seconds, CATCH_UP_SECONDS if is_mirror_running else 0.0)
 
     async def _try_handover(self, status: GroupStatus) -> None:
         if not self._has_time([status]) or (successor := _find_successor(self._view.topology(), status)) is None:

@@ -266,7 +266,7 @@ class Raft(Section):
         le=30.0,
         description=(
             "Time that a stopping node may take to transfer its leaderships, so that clients need not wait for an "
-            "election. The voter of two nodes hands over its votes too, and waits up to ten times as long for a "
+            "election. The voter of two nodes hands over its votes too, and waits up to 10 s for a "
             "running mirror to catch up. 0 disables both."
         ),
     )
