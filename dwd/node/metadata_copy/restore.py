@@ -22,7 +22,7 @@ from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, Safety
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, hex_id
+from dwd.base.ids import group_kind, hex_id
 from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.units import format_duration, format_instant
 from dwd.base.user_files import read_secret
@@ -127,11 +127,12 @@ def restore_metadata(
 
 
 def needs_other_node(manifest: Manifest) -> bool:
-    """Returns whether the other of two nodes is the control group's voter.
+    """Returns whether the other of two nodes is the voter of the control group, or of every shard.
 
     The restored node cannot serve without it, so starting alone would only give up that node's later changes.
     """
-    return len(manifest.nodes) == MIRRORED and all(copy.group != CONTROL_GROUP for copy in manifest.groups)
+    kinds = {group_kind(copy.group) for copy in manifest.groups}
+    return len(manifest.nodes) == MIRRORED and not kinds >= {"control", "shard"}
 
 
 def _create_inner_devices(settings: Settings, files: Files, paths: Paths) -> None:
