@@ -52,6 +52,8 @@ def later_changes(facts: Facts) -> Iterator[DoctorFinding]:
     Source.STATUS,
 )
 def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
+    if _count_split_votes(facts):
+        return
     if 0 < len(facts.nodes) < SAFE_VOTERS:
         evidence = f"only {counted(len(facts.nodes), 'node')}"
         yield advice(
@@ -73,10 +75,15 @@ def few_voters(facts: Facts) -> Iterator[DoctorFinding]:
     Source.STATUS,
 )
 def split_votes(facts: Facts) -> Iterator[DoctorFinding]:
-    votes = Counter(group.voters[0] for group in facts.groups if len(group.voters) == 1)
-    if len(facts.nodes) < SAFE_VOTERS and len(votes) > 1:
+    if votes := _count_split_votes(facts):
         evidence = "; ".join(f"{name} votes in {counted(count, 'group')}" for name, count in votes.most_common())
         yield warning("cluster", evidence, f"dwctl failover leader --all-of {votes.most_common()[-1][0]}")
+
+
+def _count_split_votes(facts: Facts) -> Counter[str]:
+    """Returns in how many groups each of two nodes is the only voter. It is empty unless both are."""
+    votes = Counter(group.voters[0] for group in facts.groups if len(group.voters) == 1)
+    return votes if len(facts.nodes) < SAFE_VOTERS and len(votes) > 1 else Counter()
 
 
 @check(
