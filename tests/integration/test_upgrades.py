@@ -17,7 +17,8 @@ from dwd.base.units import format_duration
 from perf.harness.federation import store_of
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
-from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
+from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, founded, outcome, stock
+from perf.upgrade.traffic import Traffic
 from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
 from tests.support import child_processes
 from tests.support.daemons.clients import client_at, content
@@ -25,6 +26,7 @@ from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
     QUICKLY,
+    RATE,
     SPARSE_RATE,
     TAGGED_VERSION,
     THIS_VERSION,
@@ -33,8 +35,10 @@ from tests.support.daemons.upgrading import (
     await_rest,
     await_upgrade,
     eventually,
+    obeying_switch,
     phase,
     require_no_failure,
+    require_tag,
     serving,
     versions,
 )
@@ -82,16 +86,25 @@ def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_fin
 
 
 def test_two_nodes_are_upgraded_from_the_tagged_release_and_then_without_interruption(tmp_path: Path) -> None:
-    with serving(tmp_path, TAGGED, THIS, NEXT, nodes=2) as (lab, traffic):
+    require_tag()
+    with obeying_switch(), founded(tmp_path / "lab", stock(TAGGED, THIS, NEXT), TAGGED, nodes=2) as lab:
+        with lab.traffic(RATE) as earlier:
+            await_requests(earlier)
         lab.ask("upgrade", "start", THIS, "--waive", "quorum", *AT_ONCE)  # its voter cannot hand over the vote
         await_release(lab, THIS)
         lab.ask("upgrade", "finalize", "--yes")
-        lab.ask("bucket", "set-profile", BUCKET, "auto", "--allow-fallback", "--yes")
+        assert "blocks.one_node_writes" in json.dumps(lab.ask("upgrade", "plan", NEXT, "--waive", "backups"))
+        lab.ask("settings", "set", "blocks.one_node_writes=on")
         lab.ask("wait", "cluster=healthy", "heal=done")
-        await_requests(traffic)
-        before = len(traffic.seen.requests)
-        upgrade(lab, NEXT)
-    assert [request for request in traffic.seen.requests[before:] if request.failed][:3] == []
+        assert earlier.read_back()
+        lab.ask("bucket", "create", "later")
+        with Traffic(lab.document, "later", rate=RATE) as later:
+            await_requests(later)
+            upgrade(lab, NEXT)
+            await_requests(later)
+        require_no_failure(later)
+        assert later.read_back()
+        assert earlier.seen.wrong == later.seen.wrong == []
 
 
 def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_that(tmp_path: Path) -> None:

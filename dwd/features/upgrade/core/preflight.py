@@ -18,6 +18,7 @@ from dwd.base.policy import Goal
 from dwd.base.releases import SERIES, Release, Series
 from dwd.base.slo.objectives import Unit
 from dwd.base.units import DAY_SECONDS, GIB, counted, format_bytes, format_duration, format_time_left, join_first_few
+from dwd.blocks.placement.one_node_writes import ENABLE_COMMAND, NODES_MAX
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.failover.core.votes import explain_kept_votes, find_ready_mirror
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
@@ -183,7 +184,12 @@ def _warn_of_failing_writes(picture: SurvivalSnapshot) -> str:
     model = WhatIf(picture)
     for node in sorted(model.running):
         if model.writes.list_unwritable_buckets(model.hardware.list_devices([node])):
-            return "writes to some buckets fail while a node restarts; see `dwctl what-if --node NODE`"
+            is_pair = len({view.node for view in picture.devices}) == NODES_MAX
+            remedy = f"run `{ENABLE_COMMAND}`, or see" if is_pair else "or see"
+            return (
+                "writes to some buckets fail while a node restarts, which can roll the upgrade back; "
+                f"pause them, {remedy} `dwctl what-if --node NODE`"
+            )
     return ""
 
 
