@@ -22,17 +22,15 @@ from dwd.runtime.os_files import OsFiles
 from tests.support.daemons.clients import SIZES, content
 from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
-from tests.support.daemons.mirror import KEYS, OBJECT_BYTES, connect, fill, plan_without_quorum, wait_for_mirror
+from tests.support.daemons.mirror import (
+    OBJECT_BYTES,
+    check_serves,
+    connect,
+    fill,
+    plan_without_quorum,
+    wait_for_mirror,
+)
 from tests.support.daemons.quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
-
-
-def check_serves(cluster: Cluster, name: str, small_keys: tuple[str, ...] = ()) -> None:
-    """Checks that the node returns every object, and accepts one that is stored in the metadata."""
-    s3 = connect(cluster, name)
-    expected = {key: content(key, OBJECT_BYTES) for key in KEYS} | {key: key.encode() for key in small_keys}
-    until("a write is accepted", lambda: s3.put_object(Bucket=BUCKET, Key="new", Body=b"new"))
-    for key, body in expected.items():
-        assert until("it is read", lambda key=key: s3.get_object(Bucket=BUCKET, Key=key))["Body"].read() == body
 
 
 @pytest.mark.campaign

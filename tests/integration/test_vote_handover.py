@@ -14,9 +14,9 @@ import pytest
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from tests.integration.test_mirror import check_serves, connect, fill, plan_without_quorum
 from tests.support import child_processes
 from tests.support.daemons.harness import Cluster, dwd, running, until
+from tests.support.daemons.mirror import check_serves, connect, fill, plan_without_quorum
 from tests.support.daemons.quorum_loss import BUCKET, apply, kill_at_once
 from tests.support.raft.handover_steps import STEPS
 from tests.support.sampling import by_form

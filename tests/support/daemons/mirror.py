@@ -33,3 +33,12 @@ def wait_for_mirror(cluster: Cluster) -> None:
 
 def plan_without_quorum(cluster: Cluster) -> dict[str, Any]:
     return until("a plan is made", lambda: cluster.dwctl("cluster", "recover", "plan").good().json)
+
+
+def check_serves(cluster: Cluster, name: str, small_keys: tuple[str, ...] = ()) -> None:
+    """Checks that the node returns every object, and accepts one that is stored in the metadata."""
+    s3 = connect(cluster, name)
+    expected = {key: content(key, OBJECT_BYTES) for key in KEYS} | {key: key.encode() for key in small_keys}
+    until("a write is accepted", lambda: s3.put_object(Bucket=BUCKET, Key="new", Body=b"new"))
+    for key, body in expected.items():
+        assert until("it is read", lambda key=key: s3.get_object(Bucket=BUCKET, Key=key))["Body"].read() == body

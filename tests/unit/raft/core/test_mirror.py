@@ -5,21 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.ids import ReplicaId
-from dwd.raft.core.types import Role
+from tests.support.raft.mirrored import WAIT_TICKS, lead
 from tests.support.raft.single import OPTIONS, Single, accepted, alive, members
-
-WAIT_TICKS = 4
-
-
-def lead(voters: int = 1) -> Single:
-    leader = Single(members(voters, learners=1), options=replace(OPTIONS, mirror_wait_ticks=WAIT_TICKS))
-    if voters == 1:
-        leader.tick()
-        assert leader.role is Role.LEADER
-        leader.acknowledge()
-    else:
-        leader.lead()
-    return leader
 
 
 def count_uncommitted(leader: Single) -> int:

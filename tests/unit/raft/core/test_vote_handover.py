@@ -8,8 +8,8 @@ from dwd.base.errors import SafetyRefused
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.messages import Append, TimeoutNow
 from dwd.raft.core.types import Role
+from tests.support.raft.mirrored import lead
 from tests.support.raft.single import OPTIONS, accepted, alive
-from tests.unit.raft.core.test_mirror import lead
 
 MIRROR = ReplicaId(2)
 
