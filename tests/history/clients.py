@@ -75,11 +75,11 @@ class Answer:
 class S3:
     """One connection pool; requests are sent once, whatever comes of them."""
 
-    def __init__(self, s3: dict[str, Any], endpoints: dict[str, str]) -> None:
+    def __init__(self, s3: dict[str, Any], endpoints: dict[str, str], *, connect_seconds: float = 2.0) -> None:
         self.endpoints = endpoints
         self._signer = S3SigV4Auth(Credentials(s3["access_key"], s3["secret_key"]), "s3", s3["region"])
         self._session = aiohttp.ClientSession(
-            timeout=aiohttp.ClientTimeout(total=TIMEOUT_SECONDS, sock_connect=2.0),
+            timeout=aiohttp.ClientTimeout(total=TIMEOUT_SECONDS, sock_connect=connect_seconds),
             connector=aiohttp.TCPConnector(limit=0, force_close=True),
         )
 

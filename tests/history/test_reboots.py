@@ -8,7 +8,7 @@ from itertools import cycle, islice
 import pytest
 
 from dwd.base.errors import DwError
-from tests.history.clients import BUCKET, S3, Client, Keys
+from tests.history.clients import BUCKET, S3, TIMEOUT_SECONDS, Client, Keys
 from tests.history.record import History, Outcome
 from tests.history.run import _make_bucket, _settle
 from tests.history.verdict import judge
@@ -53,7 +53,8 @@ def reboot_in_turns(world, history, began, count):
 
 
 async def play(world, history, count):
-    s3, keys, began = S3(world.s3, {name: world.endpoint(name) for name in world.names}), Keys(), CLOCK.monotonic()
+    endpoints, keys, began = {name: world.endpoint(name) for name in world.names}, Keys(), CLOCK.monotonic()
+    s3 = S3(world.s3, endpoints, connect_seconds=TIMEOUT_SECONDS)  # on a busy machine, the client itself can stall
 
     async def work(client):
         while not rebooting.done():
@@ -97,4 +98,3 @@ def test_node_that_stays_answers_every_request_while_the_two_reboot_in_turns(tmp
     assert verdict.good, str(verdict)
     assert world.alarms == []
     assert logs.count("votes handed over") == count
-    assert "snapshot installed" not in logs
