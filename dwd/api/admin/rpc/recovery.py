@@ -35,6 +35,7 @@ from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.quorum_loss.epochs import epoch_name
+from dwd.raft.quorum_loss.execution import HEARD_SECONDS
 from dwd.raft.quorum_loss.plan import (
     BROKEN,
     EPOCH_CHANCE_BITS,
@@ -89,6 +90,9 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
     """
     discovered = await _discover_nodes(context, places)
     answers = await _inspect_all_nodes(context)
+    if find_still_running(set(context.known_nodes()) - discovered, (answer.report for answer in answers)):
+        await asyncio.sleep(HEARD_SECONDS)  # a node that has only just died still counts as heard, and as a voter
+        answers = await _inspect_all_nodes(context)
     plan = _build_plan(context, answers)
     _require_lost_quorum(context, plan)
     _require_lost_nodes_down(context, plan, answers, discovered)

@@ -7,7 +7,19 @@ import pytest
 from dwd.api.admin.rpc import recovery
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.ids import NodeId
-from tests.support.node.recovery import GONE, MOVED, Finder, context
+from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
+
+
+@pytest.fixture(autouse=True)
+def _without_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recovery, "HEARD_SECONDS", 0)
+
+
+async def test_plan_waits_for_the_silence_of_a_node_that_has_just_died(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = context(monkeypatch, Finder(), tells=False)
+    reports = iter([report(ASKED, heard=(GONE,)), report(ASKED)])
+    made.recovery.report = lambda: next(reports)
+    assert f"{GONE:016x}" in [node.id for node in (await recovery.plan_recovery(made, ())).gone]
 
 
 async def test_a_plan_is_made_when_nobody_hears_of_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
