@@ -58,6 +58,9 @@ def reset_election_timer(state: State) -> None:
     """
     timers, options = state.timers, state.options
     timers.election = 0
+    if state.role is Role.CANDIDATE and state.configurations.voters == (state.replica,):
+        timers.patience = options.election_ticks_max  # it waits only for its disk, and a new term would start that over
+        return
     if timers.hurry > 0:
         timers.patience = 1 + campaign_delay_ticks(state) + state.rng.below(3)
         return

@@ -9,7 +9,7 @@ from dwd.base.ids import ReplicaId
 from dwd.raft.core.messages import Append, TimeoutNow
 from dwd.raft.core.types import Role
 from tests.support.raft.mirrored import lead
-from tests.support.raft.single import OPTIONS, accepted, alive
+from tests.support.raft.single import OPTIONS, Single, accepted, alive, members
 
 MIRROR = ReplicaId(2)
 
@@ -82,3 +82,13 @@ def test_final_configuration_is_sent_only_once_it_is_durable():
 def test_one_of_several_voters_cannot_hand_over_its_vote():
     with pytest.raises(SafetyRefused, match="only voter"):
         lead(voters=3).node.hand_over_vote(ReplicaId(4))
+
+
+def test_only_voter_is_elected_although_its_disk_takes_several_ticks():
+    voter = Single(members(1, learners=1))
+    voter.node.tick()
+    effects = voter.node.take_effects()
+    for _ in range(OPTIONS.election_ticks_min):
+        voter.node.tick()
+    voter.node.report_persisted(effects.write)
+    assert (voter.role, voter.node.status().term) == (Role.LEADER, 1)
