@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from contextlib import suppress
 
 import structlog
@@ -13,6 +14,7 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.vote_successor import find_vote_successor
 from dwd.meta.view import ControlView
+from dwd.raft.core.types import NO_REPLICA
 from dwd.raft.host.host import Host
 from dwd.raft.status import GroupStatus
 from dwd.raft.telemetry import HANDED_OVER
@@ -42,7 +44,7 @@ class _StoppingVoter:
     def __init__(self, host: Host, view: ControlView, clock: Clock, seconds: float) -> None:
         self._host, self._view, self._clock, self._seconds = host, view, clock, seconds
         self._began = clock.monotonic()
-        self._moved: set[GroupId] = set()
+        self._tried: set[GroupId] = set()
         self._errors: dict[GroupId, DwError] = {}
 
     async def run(self) -> None:
@@ -50,14 +52,15 @@ class _StoppingVoter:
             await for_each_concurrent(waiting, self._try_handover, at_once=GROUPS_AT_ONCE)
             if self._list_waiting_groups():
                 await asyncio.sleep(RETRY_SECONDS)
-        if self._moved:
-            HANDED_OVER.add(len(self._moved), reason="stop")
-            _log.info("votes handed over", groups=len(self._moved), seconds=round(self._elapsed(), 3))
-        if kept := {*self._errors, *(status.group for status in waiting)}:
+        moved = {status.group for status in self._list_statuses(self._tried) if _has_other_leader(status)}
+        if moved:
+            HANDED_OVER.add(len(moved), reason="stop")
+            _log.info("votes handed over", groups=len(moved), seconds=round(self._elapsed(), 3))
+        if kept := {*self._tried, *(status.group for status in waiting)} - moved:
             _log.warning(
                 "votes not handed over: these groups stop until this node returns",
                 groups=sorted(kept),
-                errors=sorted({error.message for error in self._errors.values()}),
+                errors=sorted({error.message for group, error in self._errors.items() if group in kept}),
             )
 
     def _list_waiting_groups(self) -> list[GroupStatus]:
@@ -66,8 +69,14 @@ class _StoppingVoter:
         if topology is None:
             return []
         declined = {group for group, error in self._errors.items() if error.code == _DECLINED}
-        groups = (group for group in self._host.groups() if group not in declined and self._host.serves(group))
-        return [status for status in map(self._host.status, groups) if _is_waiting(topology, status)]
+        return [
+            status
+            for status in self._list_statuses(set(self._host.groups()) - declined)
+            if _is_waiting(topology, status, was_tried=status.group in self._tried)
+        ]
+
+    def _list_statuses(self, groups: Collection[GroupId]) -> list[GroupStatus]:
+        return [self._host.status(group) for group in sorted(groups) if self._host.serves(group)]
 
     def _has_time(self, waiting: list[GroupStatus]) -> bool:
         peers = (peer for status in waiting for peer in status.members if peer.member.replica != status.replica)
@@ -77,26 +86,30 @@ class _StoppingVoter:
     async def _try_handover(self, status: GroupStatus) -> None:
         if not self._has_time([status]) or (successor := _find_successor(self._view.topology(), status)) is None:
             return
+        self._tried.add(status.group)
         try:
             await self._host.hand_over_vote(status.group, successor, deadline=self._clock.monotonic() + self._seconds)
-        except DwError as error:
+        except DwError as error:  # a handover that timed out may still complete
             self._errors[status.group] = error
-        else:
-            self._errors.pop(status.group, None)
-            self._moved.add(status.group)
 
     def _elapsed(self) -> float:
         return self._clock.monotonic() - self._began
 
 
-def _is_waiting(topology: Topology, status: GroupStatus) -> bool:
+def _is_waiting(topology: Topology, status: GroupStatus, *, was_tried: bool) -> bool:
     configuration, voters = status.configuration, status.configuration.voters()
     if len(voters) != 1 or len(configuration.members) == 1 or topology.shard_map.has_replaced(status.group):
         return False
     if voters[0].replica != status.replica:
-        return status.replica in configuration.outgoing or status.leader == status.replica
+        is_involved = was_tried or status.replica in configuration.outgoing or status.leader == status.replica
+        return is_involved and not _has_other_leader(status)
     is_changing = configuration.is_joint or topology.shard_map.resharding_of(status.group) is not None
     return is_changing or _find_successor(topology, status) is not None
+
+
+def _has_other_leader(status: GroupStatus) -> bool:
+    """Returns whether another replica leads, and no longer needs this one."""
+    return status.leader not in {NO_REPLICA, status.replica} and not status.configuration.is_joint
 
 
 def _find_successor(topology: Topology, status: GroupStatus) -> NodeId | None:
