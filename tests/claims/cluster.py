@@ -110,8 +110,8 @@ class Scenario:
 
     def fill(self):
         def find_fullest():
-            devices = self.site.read_status()["devices"]
-            return max(1 - device["free_bytes"] / device["total_bytes"] for device in devices)
+            devices = [device for device in self.site.read_status()["devices"] if device["total_bytes"]]
+            return max((1 - device["free_bytes"] / device["total_bytes"] for device in devices), default=0)
 
         while find_fullest() < FULL_SHARE:
             self.site.write([4 * MIB - 4096] * 3, ["auto"])
