@@ -187,11 +187,7 @@ def s3_error(error: DwError) -> S3Error:
     mapped = BY_CODE.get(error.code)
     if mapped is not None:
         names_remedy = error.code == "blocks.no_placement" and error.hint
-        return (
-            S3Error(mapped.code, mapped.status, f"Too few devices are available: {error.hint}")
-            if names_remedy
-            else mapped
-        )
+        return S3Error(mapped.code, mapped.status, f"{error.message}; {error.hint}") if names_remedy else mapped
     if isinstance(error, errors.OutcomeUnknown) and error.fields.get("errno") == "ENOSPC":
         return S3Error("ServiceUnavailable", 503, "The storage is full. The request may still take effect later.")
     # Clients show only the message, and it has to name the control and the remedy.
