@@ -98,12 +98,7 @@ def initialise(
     """
     paths = paths_of(settings)
     initial_shards(shards)
-    if settings.arbiter.enabled:
-        raise InvalidArgument(
-            "node.arbiter_first",
-            "an arbiter cannot create a cluster, because it has no devices",
-            hint="run `dwd init` on a machine that stores data, and `dwd join` here",
-        )
+    _require_devices(settings)
     _require_new_node(settings, paths)
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
@@ -152,6 +147,15 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
         return Bootstrap(**values)
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("node.bootstrap_damaged", f"cannot read {paths.bootstrap}") from error
+
+
+def _require_devices(settings: Settings) -> None:
+    if settings.arbiter.enabled:
+        raise InvalidArgument(
+            "node.arbiter_first",
+            "an arbiter cannot create a cluster, because it has no devices",
+            hint="run `dwd init` on a machine that stores data, and `dwd join` here",
+        )
 
 
 def _require_new_node(settings: Settings, paths: Paths) -> None:
