@@ -18,6 +18,7 @@ def _gate(version: int, description: str) -> int:
 
 
 # Series 1.5
+VOTE_HANDOVER = _gate(22, "The voter of two nodes hands over its vote. Only its own release needs this version.")
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")
 LDAP_USERNAME = _gate(22, "Policies can use `ldap:username`.")
 LDAP_IDENTITIES = _gate(22, "LDAP mappings follow their groups, and directories need no entryUUID.")

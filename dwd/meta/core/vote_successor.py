@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.membership import compute_target_members
 from dwd.raft.core.types import Configuration, Member
 from dwd.raft.core.vote_handover import with_only_voter
-
-HANDOVER_VERSION = 22
-"""A node whose release supports this version can hand over its votes. Any release can take them."""
 
 
 def find_vote_successor(topology: Topology, group: GroupId, present: Configuration) -> Member | None:
@@ -31,6 +29,6 @@ def find_vote_successor(topology: Topology, group: GroupId, present: Configurati
 
 
 def can_hand_over_votes(topology: Topology, node: NodeId) -> bool:
-    """Returns whether the node's release can hand a vote to its mirror."""
+    """Returns whether the node's release can hand a vote to its mirror. Any release can take one."""
     row = topology.node(node)
-    return row is not None and row.version_newest >= HANDOVER_VERSION
+    return row is not None and row.version_newest >= gates.VOTE_HANDOVER
