@@ -201,6 +201,21 @@ def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
     alerts.resolve("OneFailureFromDataLoss")
 
 
+@on(2, DWD_BLOCKS_DEAD_AFTER_SECONDS="1")
+@proves("SecondCopyMissing")
+def test_writes_on_one_of_two_nodes_go_on_and_raise_an_alert_after_the_other_counts_as_dead(alerts: AlertWatch) -> None:
+    cluster: Any = alerts.cluster
+    alerts.do("bucket", "create", "lenient", "--allow-fallback")
+    cluster.put("lenient")
+    cluster.act("kill", "n2")
+    alerts.fires("NodeDown", node="n2")
+    alerts.fires("SecondCopyMissing", lambda: cluster.put("lenient"))
+    cluster.client("n1").put_object(Bucket="lenient", Key="late", Body=BODY)
+    cluster.begin("n2")
+    alerts.resolve("NodeDown", "SecondCopyMissing")
+    cluster.wait_whole()
+
+
 @on(3)
 @proves("BlocksUnderprotected")
 def test_blocks_that_await_a_stronger_profile_raise_an_alert(alerts: AlertWatch) -> None:
