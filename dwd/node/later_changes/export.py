@@ -22,6 +22,7 @@ import grpc
 from dwd.base.errors import Conflict, Corrupt, DwError
 from dwd.node.later_changes.files import ChangeKind, LaterChange, read_changes
 from dwd.node.later_changes.rpc.client import ObjectHead, fetch_object
+from dwd.runtime.portable import exists
 from dwd.runtime.system_errors import translate_os_error
 
 MANIFEST = "changes.jsonl"
@@ -97,7 +98,7 @@ class Exporter:
             target = self._out.joinpath("buckets", *names)
             with suppress(OSError, ValueError):  # the name is too long, or is both a file and a folder
                 target.parent.mkdir(parents=True, exist_ok=True)
-                if not target.exists():
+                if not exists(target):
                     partial.rename(target)
                     self._counts.in_buckets += 1
                     return target
