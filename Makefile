@@ -329,12 +329,13 @@ man: $(READY) ## write the man pages into dist/man
 # The virtual environments that the targets above depend on.
 
 # Rebuilt only when the lock or the project's own description changed. pip checks every hash.
+# The locks are complete. Without --no-deps, an older pip looks for the newest release of a dependency with an extra.
 # Our own code is compiled here because many containers forbid Python to cache it: each start would do it again.
 $(READY): requirements.lock pyproject.toml
 	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer with its venv module is needed (on Debian: apt-get install python3-venv)"; exit 1; }
 	test -x $(PY) || $(PYTHON) -m venv --clear $(VENV)
 	@echo "installing into $(VENV), which takes a minute or two"
-	$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r requirements.lock
+	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all: -r requirements.lock
 	$(PY) -m pip install --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation --editable .
 	$(PY) -m compileall -q dwd dwctl
 	touch $(READY)
@@ -343,7 +344,7 @@ $(READY): requirements.lock pyproject.toml
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)
 	test -x $(S3_VENV)/bin/python || $(PYTHON) -m venv --clear $(S3_VENV)
 	@echo "installing clients into $(S3_VENV), which takes a minute or two"
-	$(S3_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes --only-binary :all: -r requirements-s3.lock
+	$(S3_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all: -r requirements-s3.lock
 	@if command -v npm > /dev/null; then mkdir -p $(S3_VENV)/javascript && \
 		cp tests/clients/javascript/package*.json $(S3_VENV)/javascript && \
 		npm ci --prefix $(S3_VENV)/javascript --no-audit --no-fund --loglevel=error; fi
@@ -353,5 +354,5 @@ $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $
 $(SECURITY_READY): requirements-security.lock | $(READY)
 	test -x $(SECURITY_VENV)/bin/python || $(PYTHON) -m venv --clear $(SECURITY_VENV)
 	@echo "installing analysers into $(SECURITY_VENV)"
-	$(SECURITY_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes --only-binary :all: -r requirements-security.lock
+	$(SECURITY_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes --only-binary :all: -r requirements-security.lock
 	touch $(SECURITY_READY)
