@@ -54,6 +54,8 @@ def test_unusable_replica_is_named_when_it_may_be_newer():
 @pytest.mark.parametrize(
     ("nodes", "groups", "is_needed"), [(2, [1], True), (2, [0], True), (2, [0, 1], False), (3, [1], False)]
 )
-def test_other_node_is_needed_when_it_is_the_only_voter_of_the_control_group_or_of_every_shard(nodes, groups, is_needed):
+def test_other_node_is_needed_when_it_is_the_only_voter_of_the_control_group_or_of_every_shard(
+    nodes, groups, is_needed
+):
     manifest = SimpleNamespace(nodes=range(nodes), groups=[SimpleNamespace(group=group) for group in groups])
     assert needs_other_node(manifest) is is_needed
