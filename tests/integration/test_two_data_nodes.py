@@ -2,6 +2,7 @@
 
 import signal
 from contextlib import ExitStack
+from urllib.request import urlopen
 
 import pytest
 from botocore.exceptions import ClientError
@@ -22,6 +23,12 @@ def count_single_blocks(cluster):
     """Returns the count of the status, or None while the blocks are being counted."""
     stored = cluster.status()["redundancy"]["stored"]
     return stored and stored["blocks_without_second_copy"]
+
+
+def read_failed_repairs(cluster):
+    with urlopen(f"http://{cluster.node('n1')['admin']}/metrics", timeout=30) as answer:
+        (line,) = (line for line in answer if line.startswith(b"dwd_blocks_heal_parked"))
+    return float(line.split()[-1])
 
 
 @pytest.mark.campaign
@@ -47,6 +54,8 @@ def test_command_in_the_refusal_lets_one_node_write_until_repair_adds_the_copies
         s3.put_object(Bucket="strict", Key="put", Body=BODY)
     until("the status counts the new blocks", lambda: count_single_blocks(cluster) == 3)
     assert cluster.dwctl("wait", "heal=done", "--timeout", "1s").code != 0
+    until("repairs wait for n2", lambda: cluster.dwctl("heal", "status").json["parked_count"])
+    until("no repair counts as failed", lambda: read_failed_repairs(cluster) == 0)
 
     cluster.act("start", "n2")
     wait_for(cluster, "heal=done")

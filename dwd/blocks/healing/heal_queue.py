@@ -27,6 +27,8 @@ BATCH_BYTES = 64 * MIB
 """The total size of blocks at which a repair batch is full."""
 BATCH_ORDERS = 4
 """The size of a batch of small blocks, in rebuild requests of ORDER_BLOCKS_MAX blocks."""
+WAITING = "blocks.waiting"
+"""The code of a deferred repair that has not failed, but waits for a device to return or to have space."""
 PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
@@ -234,6 +236,10 @@ class HealQueue:
             item=item, code=code, reason=reason, since_ms=since, again_at=self._clock.monotonic() + delay, tries=tries
         )
         return deferred
+
+    def count_failed(self) -> int:
+        """Counts the deferred repairs that ended with an error, and not those that only wait for a device."""
+        return sum(deferred.code != WAITING for deferred in self.parked.values())
 
     def retry_deferred(self, block: BlockId | None = None) -> int:
         """Requeues one deferred block immediately, or all if `block` is None. Returns their number."""

@@ -19,7 +19,7 @@ from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import BlockId, DeviceId, GroupId
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
-from dwd.blocks.healing.heal_queue import HealQueue, Item
+from dwd.blocks.healing.heal_queue import WAITING, HealQueue, Item
 from dwd.blocks.healing.presence import mark_fragments_missing
 from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.healing.repair_log import Entry, RepairLog, RepairState
@@ -252,7 +252,7 @@ class RepairWorker:
             _ = self._queue.parked.pop(item.block, None)
             return
         if result.outcome in {Outcome.WAITING, Outcome.BETTER}:
-            deferred = self._queue.defer(item, "blocks.waiting", AWAY)
+            deferred = self._queue.defer(item, WAITING, AWAY)
             if result.outcome is Outcome.WAITING:
                 self._log_repair(item, result, began, RepairState.PARKED, AWAY, deferred.tries + 1)
                 return

@@ -98,7 +98,7 @@ async def open_healing(
         worker = RepairWorker(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
-        unwatch = register_healing_gauges(walker.sum_counts, lambda: len(queue.parked), clock)
+        unwatch = register_healing_gauges(walker.sum_counts, queue.count_failed, clock)
         try:
             async with _open_pacing(node_context, storage, meta, topology) as pacing:
                 yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=pacing)
