@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,55 +10,17 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from dwctl.dev.layout import free_ports
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import Ran, until
 from tests.support.daemons.install import Node
-from tests.support.s3.second_servers import program, running
+from tests.support.daemons.vault_server import Vault, vault_server
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
-POLICY = "".join(f'path "transit/{one}/dwd" {{ capabilities = ["update"] }}\n' for one in ("encrypt", "decrypt"))
-
-
-class Vault:
-    def __init__(self, root: Path) -> None:
-        self.root, self.address = root, f"https://127.0.0.1:{free_ports(1)[0]}"
-        self.environment = {
-            "VAULT_ADDR": self.address,
-            "VAULT_TOKEN": "root",
-            "HOME": str(root),
-            "CHECKPOINT_DISABLE": "1",
-        }
-        self.environment["VAULT_CACERT"] = str(root / "vault-ca.pem")
-
-    def run(self, command: str, stdin: str = "") -> str:
-        done = subprocess.run(
-            [program("vault"), *command.split()],
-            env=os.environ | self.environment,
-            input=stdin,
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=False,
-        )
-        assert done.returncode == 0, done.stderr
-        return done.stdout.strip()
-
-    def connect(self, node: Node, name: str, secret: str, *more: str) -> Ran:
-        (self.root / "secret").write_text(secret + "\r\n", encoding="utf-16")
-        options = "--key=transit/dwd", f"--secret-file={self.root}/secret", f"--ca-file={self.root}/vault-ca.pem"
-        return node.dwctl("keyring", "vault", name, self.address, *options, "--cache=5s", *more)
 
 
 @pytest.fixture
 def vault(tmp_path: Path) -> Iterator[Vault]:
-    made = Vault(tmp_path)
-    options = f"-dev-listen-address={made.address.removeprefix('https://')}", f"-dev-tls-cert-dir={tmp_path}"
-    command = [program("vault"), "server", "-dev-tls", "-dev-root-token-id=root", "-dev-no-store-token", *options]
-    with running(command, tmp_path / "vault.log", **made.environment):
-        until("Vault answers", lambda: made.run("secrets enable transit"))
-        made.run("write -f transit/keys/dwd")
-        made.run("policy write dwd -", POLICY)
+    with vault_server(tmp_path) as made:
         yield made
 
 

@@ -49,6 +49,7 @@ class SecondServer:
     endpoint: str
     access_key: str = ACCESS_KEY
     secret_key: str = SECRET_KEY
+    pid: int | None = None
 
     def client(self) -> Any:
         return boto3.client(
@@ -107,8 +108,9 @@ def minio(root: Path, tls: tuple[Path, Path] | None = None) -> Iterator[SecondSe
     (port,) = free_ports(1)
     command = [program("minio"), "server", f"--address=127.0.0.1:{port}", f"--certs-dir={root}/certs", f"{root}/data"]
     off = dict.fromkeys(("MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"), "off")
-    with running(command, root / "log", MINIO_ROOT_USER=ACCESS_KEY, MINIO_ROOT_PASSWORD=SECRET_KEY, **off):
-        yield _answering(SecondServer(name="minio", endpoint=f"{'https' if tls else 'http'}://127.0.0.1:{port}"))
+    with running(command, root / "log", MINIO_ROOT_USER=ACCESS_KEY, MINIO_ROOT_PASSWORD=SECRET_KEY, **off) as pid:
+        endpoint = f"{'https' if tls else 'http'}://127.0.0.1:{port}"
+        yield _answering(SecondServer(name="minio", endpoint=endpoint, pid=pid))
 
 
 @contextmanager
@@ -161,13 +163,14 @@ def _answering(server: SecondServer) -> SecondServer:
 
 
 @contextmanager
-def running(command: Sequence[str], log: Path, **variables: str) -> Iterator[None]:
+def running(command: Sequence[str], log: Path, **variables: str) -> Iterator[int]:
+    """Runs the command for the time of the block, and gives its process ID."""
     with log.open("ab") as stream:
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=stream, stderr=stream, env=os.environ | variables
         )
         try:
-            yield
+            yield process.pid
         finally:
             process.send_signal(signal.SIGTERM)
             try:
