@@ -46,6 +46,7 @@ from dwd.regions.membership.config_gossip import ConfigGossip
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.enrolment import Enrolment
 from dwd.regions.membership.ports import Links
+from dwd.regions.membership.route_finder import RouteFinder
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.anti_entropy import AntiEntropy
 from dwd.regions.replication.copies import CopyCheck
@@ -92,6 +93,7 @@ class NodeRegions:
     listen: Callable[[], Awaitable[None]]
     """Starts the listener for other regions, if one is configured. Raises Unavailable if the port is taken."""
     _address = ""
+    _routes: RouteFinder | None = None
 
     def __init__(
         self,
@@ -227,7 +229,12 @@ class NodeRegions:
             serve_delegation(network.server, sender.send_for_leader)
             _serve_join_requests(links, regions.context.enrolment)
             network.certificate.add_listener(links)
+            regions._routes = RouteFinder(
+                node=node_context.identity.node_id, meta=objects.meta, links=links, clock=objects.clock
+            )
+            links.list_fallbacks = regions._routes.list_fallbacks
             stack.callback(view.watch(links.reload_federation, frozenset({Part.REGIONS})))
+            stack.callback(view.watch(links.reload_fallbacks, frozenset({Part.RECORDS, Part.TOPOLOGY})))
             stack.enter_context(regions.context.lag.export_gauges())
             stack.enter_context(regions.context.failover.prober.export_gauges())
             stack.callback(regions._readiness.export_gauge())
@@ -237,6 +244,8 @@ class NodeRegions:
 
     async def _listen(self, links: GrpcLinks, address: Address | None) -> None:
         port = await links.start()
+        if address is not None and self._routes is not None:
+            self._routes.listener = replace(address, port=port)
         if address is not None and not address.is_wildcard:
             self._address = str(replace(address, port=port))
 
@@ -319,6 +328,9 @@ class NodeRegions:
             self._readiness,
         ):
             self._workers.add(worker, pace=PACE_FULL)
+        if self._routes is not None:
+            self._workers.add(self._routes, pace=PACE_FULL)
+            view.watch(partial(self._workers.wake, RouteFinder.name), frozenset({Part.REGIONS}))
         self._workers.add(context.anti_entropy)
         self._workers.add(self._seeded, pace=PACE_FULL)
         view.watch(self._seeded.invalidate, frozenset({Part.BUCKETS, Part.REGIONS}))

@@ -1151,7 +1151,7 @@ COMMENTS = {
     'dwd.admin.v1.LossCost.fragments_spare': 'The number of further fragments that the worst-affected block can lose. Negative if it is unreadable, and absent if there are no blocks.',
     'dwd.admin.v1.LossCost.unreadable': 'The storage schemes that would have unreadable blocks.',
     'dwd.admin.v1.LossCost.votes_spare': 'The number of further voters that the worst-affected group can lose. Negative if it has no quorum.',
-    'dwd.admin.v1.LossFinding.need': 'What is lacking: "nodes", "metadata", "keys", "fragments", "writes" or "regions".',
+    'dwd.admin.v1.LossFinding.need': 'What is lacking: "nodes", "metadata", "keys", "fragments", "writes", "regions" or "replication".',
     'dwd.admin.v1.LossFinding.outcome': 'As in LossVerdict.',
     'dwd.admin.v1.LossVerdict': 'What a loss would lead to, in addition to everything that is already down.',
     'dwd.admin.v1.LossVerdict.commands': 'The commands that restore the service, in order. Text after " # " is a comment.',

@@ -5,7 +5,7 @@ from enum import StrEnum
 from dwd.base import gates
 from dwd.base.replication import RETURN_MS
 from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import Duration, OneOf, Whole
+from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Whole
 from dwd.base.units import DAY_SECONDS
 
 DEFAULT_ROWS = 10_000_000
@@ -34,6 +34,19 @@ WHEN_CUT_OFF = Setting(
         "What this region does when it cannot reach a majority of three or more regions for 15 s. serve: keep "
         "serving. divert: fail /health/region, so that load balancers send clients elsewhere. refuse-writes: also "
         "reject writes; an unplanned failover waits until that is guaranteed."
+    ),
+    portable=False,
+)
+
+FALLBACK_ENDPOINTS = Setting(
+    name="regions.fallback_endpoints",
+    kind=SWITCH,
+    default=True,
+    since=gates.FALLBACK_ENDPOINTS,
+    earlier_behavior=(False,),
+    affects=(
+        "Whether regions use each other's remaining `listen.regions` listeners while no endpoint answers. If off, this "
+        "region neither offers its listeners nor dials those of others."
     ),
     portable=False,
 )

@@ -27,6 +27,7 @@ from dwd.cluster.decommission.arguments import (
 )
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import POLL_SECONDS, Mover
+from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -52,7 +53,11 @@ class DrainKind:
         return JobPlan(
             steps=("stop giving it anything new", "move its replicas", "move its data", "note that it is drained"),
             lines=departure.lines,
-            warnings=(*check_departure(departure, force=force), *describe_unknown_arguments(arguments)),
+            warnings=(
+                *check_departure(departure, force=force),
+                *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
+                *describe_unknown_arguments(arguments),
+            ),
             estimates=departure.estimates,
             total=departure.bytes,
             unit="bytes",

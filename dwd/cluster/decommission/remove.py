@@ -30,6 +30,7 @@ from dwd.cluster.decommission.core.departure import Departure
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
+from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -68,6 +69,7 @@ class RemoveKind:
             warnings=(
                 *check_departure(departure, force=force or drained),
                 *warn_of_down_nodes(self._survey, node),
+                *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
                 *describe_unknown_arguments(arguments),
             ),
             estimates=departure.estimates if not drained else (),

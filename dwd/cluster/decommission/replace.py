@@ -27,6 +27,7 @@ from dwd.cluster.decommission.arguments import (
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
 from dwd.cluster.decommission.remove import decommission_devices, reactivate_node, warn_of_down_nodes
+from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -67,6 +68,7 @@ class ReplaceKind:
             warnings=(
                 *check_departure(departure, force=force),
                 *warn_of_down_nodes(self._survey, node),
+                *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
                 *describe_unknown_arguments(arguments, SUCCESSOR),
             ),
             estimates=departure.estimates,

@@ -28,6 +28,7 @@ from dwd.base.units import join_first_few
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
+from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.lookup import nodes_in_zone, resolve_node
 from dwd.meta.core.control.rows import Liveness, NodeRow
@@ -102,7 +103,11 @@ class DomainFailover:
                 *checks.proofs,
             ),
             estimates=checks.estimates,
-            warnings=(*checks.warnings, *(("forced: some safety checks failed",) if checks.refusals else ())),
+            warnings=(
+                *checks.warnings,
+                *warn_of_endpoint_loss(self._survey.meta.view, details.nodes),
+                *(("forced: some safety checks failed",) if checks.refusals else ()),
+            ),
             details=to_json(details),
         )
 
@@ -149,6 +154,7 @@ class DomainFailover:
             await self._require_zone_failed_over(job.arguments["zone"])
         busy = await self._list_busy_nodes(details)
         cut = f"; clients may still be using {join_first_few(busy, NAMED_MAX)}" if busy else ""
+        cut += "".join(f"; but {line}" for line in warn_of_endpoint_loss(self._survey.meta.view, details.nodes))
         job.conclude(f"{details.subject} can be shut down; {await self._parts.history.record_outcome(job, DONE)}{cut}")
 
     async def cancelled(self, job: RunningJob) -> None:

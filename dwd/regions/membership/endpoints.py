@@ -74,14 +74,19 @@ class EndpointSelector:
         self._endpoints[address].avoided_until = self._clock.monotonic() + seconds
 
     async def try_in_turn(
-        self, addresses: Sequence[str], attempt: Callable[[str], Awaitable[T | None]], ping: Ping
+        self,
+        addresses: Sequence[str],
+        attempt: Callable[[str], Awaitable[T | None]],
+        ping: Ping,
+        fallbacks: Sequence[str] = (),
     ) -> T | None:
         """Runs `attempt` on one endpoint after another, and returns the first result that is not None.
 
         The next attempt starts when the previous one returns None, or when its endpoint goes silent. Returns None once
-        every endpoint has failed or is silent. Raises whatever `attempt` raises.
+        every endpoint has failed or is silent. `fallbacks` come after all `addresses` that are not silent. Raises
+        whatever `attempt` raises.
         """
-        if len(addresses) == 1:
+        if len(addresses) == 1 and not fallbacks:
             return await attempt(addresses[0])
         try:
             async with asyncio.TaskGroup() as group:
@@ -93,7 +98,7 @@ class EndpointSelector:
                 def start(address: str) -> None:
                     running[group.create_task(run(address))] = address
 
-                result = await self._wait_for_result(addresses, start, running, ping)
+                result = await self._wait_for_result([*addresses, *fallbacks], fallbacks, start, running, ping)
                 for task in running:
                     task.cancel()
         except BaseExceptionGroup as failures:
@@ -103,13 +108,13 @@ class EndpointSelector:
     async def _wait_for_result(
         self,
         addresses: Sequence[str],
+        fallbacks: Sequence[str],
         start: Callable[[str], None],
         running: dict[asyncio.Task[T | None], str],
         ping: Ping,
     ) -> T | None:
         self._rotation_count += 1
-        first = self._rotation_count % max(len(addresses), 1)
-        untried = [*addresses[first:], *addresses[:first]]
+        untried = [*self._rotate([each for each in addresses if each not in fallbacks]), *self._rotate(fallbacks)]
         if self._find_silent(addresses):  # no request goes there, so only a ping can notice its return
             self._ping_all(addresses, ping)
         while True:
@@ -117,7 +122,13 @@ class EndpointSelector:
             if silent.issuperset(running.values()):
                 if not untried:
                     return None
-                untried.sort(key=lambda address: (address in silent, self._endpoints[address].avoided_until > now))
+                untried.sort(
+                    key=lambda address: (
+                        address in silent,
+                        address in fallbacks,
+                        self._endpoints[address].avoided_until > now,
+                    )
+                )
                 start(untried.pop(0))
             finished, _ = await asyncio.wait(running, timeout=POLL_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             for task in finished:
@@ -126,6 +137,10 @@ class EndpointSelector:
                     return result
             if not finished:
                 self._ping_all(addresses, ping)
+
+    def _rotate(self, addresses: Sequence[str]) -> list[str]:
+        first = self._rotation_count % max(len(addresses), 1)
+        return [*addresses[first:], *addresses[:first]]
 
     def _find_silent(self, addresses: Sequence[str]) -> set[str]:
         endpoints, now = {address: self._endpoints[address] for address in addresses}, self._clock.monotonic()

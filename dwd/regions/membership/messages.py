@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import ClassVar
 
 from dwd.base.frozen import frozen
+from dwd.base.ids import NodeId
 from dwd.meta.core.control.replication.commands import CharterRow
+from dwd.meta.region_routes import Route
 from dwd.regions.membership.ports import Ask, Audience
 
 
@@ -51,3 +53,40 @@ class Application:
     """The cluster's active version, or 0 from releases before 1.4."""
     as_minio: bool = False
     """Whether the cluster stands in for MinIO."""
+
+
+@frozen
+class NodeIdReply:
+    """The node that has answered."""
+
+    node: NodeId
+
+
+@frozen
+class AskNodeId(Ask[NodeIdReply]):
+    """Asks which node answers at an address. Release 1.4 lacks this request, and the two below."""
+
+    audience: ClassVar[Audience] = Audience.STALE
+
+
+@frozen
+class ListenerAddresses:
+    """Addresses at which the nodes of a region listen for other regions."""
+
+    addresses: tuple[str, ...]
+
+
+@frozen
+class AskListeners(Ask[ListenerAddresses]):
+    """Asks a region for the addresses that may be used while none of its endpoints answers."""
+
+    audience: ClassVar[Audience] = Audience.STALE
+
+
+@frozen
+class ReportRoutes(Ask[NodeIdReply]):
+    """Tells a region at which addresses the caller has just reached which of its nodes; see `InboundRoutes`."""
+
+    audience: ClassVar[Audience] = Audience.STALE
+    routes: tuple[Route, ...]
+    is_proxied: bool = False

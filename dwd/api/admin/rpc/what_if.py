@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from dwd.api.admin.context import AdminContext
@@ -11,7 +12,9 @@ from dwd.base.ids import hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import join_first_few
 from dwd.cluster.survival.core.loss import Loss
+from dwd.cluster.survival.core.verdict import Verdict
 from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.cluster.survival.endpoint_loss import judge_endpoint_loss
 from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.control.lookup import resolve_device, resolve_node
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -33,10 +36,18 @@ async def answer_what_if(context: AdminContext, request: pb.WhatIfRequest) -> pb
     if request.regions:
         return pb.WhatIfReply(verdict=encode_verdict(await judge_region_loss(context, request.regions)))
     assessor = context.survival.assessor
-    return await assessor.survey.aside(partial(_judge_request, WhatIf(await assessor.picture()), request))
+    model = WhatIf(await assessor.picture())
+    verdict, lost = await assessor.survey.aside(partial(_judge_request, model, request))
+    verdict = replace(verdict, findings=(*verdict.findings, *judge_endpoint_loss(context.meta.view, lost.stopped)))
+    return pb.WhatIfReply(
+        verdict=encode_verdict(verdict),
+        nodes=model.hardware.list_names(lost.stopped),
+        devices=sorted(map(hex_id, (lost.devices | model.hardware.list_devices(lost.nodes)) & model.readable)),
+    )
 
 
-def _judge_request(model: WhatIf, request: pb.WhatIfRequest) -> pb.WhatIfReply:
+def _judge_request(model: WhatIf, request: pb.WhatIfRequest) -> tuple[Verdict, Loss]:
+    """Returns the verdict, and everything that would be lost."""
     topology, hardware = model.snapshot.topology, model.hardware
     domains = Loss(nodes=frozenset(resolve_node(topology, name).node for name in request.nodes))
     places = {(view.zone, view.rack) for view in model.snapshot.devices}
@@ -50,11 +61,7 @@ def _judge_request(model: WhatIf, request: pb.WhatIfRequest) -> pb.WhatIfReply:
     devices = [resolve_device(topology, name).device for name in request.devices]
     data_dirs = [resolve_node(topology, name).node for name in request.metadata_disks]
     lost = domains.merge(hardware.select_disks(devices, data_dirs))
-    return pb.WhatIfReply(
-        verdict=encode_verdict(model.ask(domains, devices=devices, data_dirs=data_dirs)),
-        nodes=hardware.list_names(lost.stopped),
-        devices=sorted(map(hex_id, (lost.devices | hardware.list_devices(lost.nodes)) & model.readable)),
-    )
+    return model.ask(domains, devices=devices, data_dirs=data_dirs), lost
 
 
 def _resolve_rack(places: set[tuple[str, str]], name: str) -> tuple[str, str]:

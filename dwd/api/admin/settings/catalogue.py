@@ -21,7 +21,7 @@ from dwd.objects.settings import (
     OUTBOX_BYTES_MAX,
 )
 from dwd.regions.replication.schedule import BANDWIDTH
-from dwd.regions.settings import DELETED_KEYS_MAX, LEAVE_GRACE, WHEN_CUT_OFF
+from dwd.regions.settings import DELETED_KEYS_MAX, FALLBACK_ENDPOINTS, LEAVE_GRACE, WHEN_CUT_OFF
 
 BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     AUTO_CONVERT,
@@ -51,6 +51,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     TRASH_PERIOD,
     VERSION_MAX,
     DELETED_KEYS_MAX,
+    FALLBACK_ENDPOINTS,
     LEAVE_GRACE,
     WHEN_CUT_OFF,
 )

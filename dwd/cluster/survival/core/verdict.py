@@ -31,6 +31,8 @@ class Need(StrEnum):
     WRITES = "writes"
     """Enough devices with free space for new objects."""
     REGIONS = "regions"
+    REPLICATION = "replication"
+    """A node at which the other regions reach this one."""
 
 
 @frozen
@@ -77,7 +79,8 @@ class Verdict:
     @property
     def reads_continue(self) -> bool:
         """Whether every stored object stays readable without an operator."""
-        return all(finding.need is Need.WRITES or finding.outcome is Outcome.SERVES for finding in self.findings)
+        spared = {Need.WRITES, Need.REPLICATION}
+        return all(finding.need in spared or finding.outcome is Outcome.SERVES for finding in self.findings)
 
 
 _RANKS = {outcome: rank for rank, outcome in enumerate(Outcome)}

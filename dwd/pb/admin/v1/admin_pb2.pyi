@@ -395,7 +395,7 @@ class LossFinding(_message.Message):
     outcome: _builtins.str
     """As in LossVerdict."""
     need: _builtins.str
-    """What is lacking: "nodes", "metadata", "keys", "fragments", "writes" or "regions"."""
+    """What is lacking: "nodes", "metadata", "keys", "fragments", "writes", "regions" or "replication"."""
     text: _builtins.str
     def __init__(
         self,

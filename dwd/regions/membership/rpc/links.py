@@ -23,11 +23,13 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
+from dwd.base.ids import NodeId
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.numbers import parse_number
 from dwd.base.regions import Federation, Region
 from dwd.base.units import KIB, MIB
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
+from dwd.meta.region_routes import UNIDENTIFIED
 from dwd.net.http.egress import ANYWHERE, resolve_permitted
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN
@@ -42,7 +44,7 @@ from dwd.net.rpc.options import channel_options
 from dwd.net.rpc.server import RpcServer
 from dwd.regions.membership.admission import APPLY, SERVICE, RegionAdmission
 from dwd.regions.membership.endpoints import EndpointSelector
-from dwd.regions.membership.messages import Application, CharterNews, Greeting
+from dwd.regions.membership.messages import Application, AskNodeId, CharterNews, Greeting, NodeIdReply
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Audience, R
 from dwd.runtime.tasks import Tasks
 
@@ -112,6 +114,9 @@ class GrpcLinks:
         self._closing = Tasks("links", lambda _, error: _log.warning("failed to close channel", exc_info=error))
         self._pings = Tasks("pings", lambda _, error: _log.warning("failed to ping an endpoint", exc_info=error))
         self._endpoints = EndpointSelector(clock=clock, tasks=self._pings, reconnect=self._reconnect)
+        self._wanted: set[tuple[str, str]] = set()
+        self.list_fallbacks: Callable[[Region], Sequence[str]] = lambda _: ()
+        """Returns the addresses to dial while none of a region's endpoints answers."""
 
     async def start(self) -> int:
         """Starts the listener and returns its port, or 0 if there is none. Raises whatever `RpcServer.start` raises."""
@@ -138,14 +143,24 @@ class GrpcLinks:
         federation = self._federation()
         if federation is None:
             return
-        wanted = {
-            (peer.authorities, address) for peer in federation.other_regions() for address in self._addresses(peer)
-        }
+        wanted = self._wanted = self._list_dial_targets(federation)
         self._retire_channels([key for key in self._channels if key[:2] not in wanted])
         self._endpoints.retain({address for _, address in wanted})
         if self._server is not None:
             bundle = "".join(region.authorities for region in federation.charter.regions)
             self._server.renew(replace(self._credential, authority=bundle.encode()))
+
+    def reload_fallbacks(self) -> None:
+        """Drops the channels to addresses that are no longer fallbacks."""
+        if (federation := self._federation()) is not None and self._list_dial_targets(federation) != self._wanted:
+            self.reload_federation()
+
+    def _list_dial_targets(self, federation: Federation) -> set[tuple[str, str]]:
+        return {
+            (peer.authorities, address)
+            for peer in federation.other_regions()
+            for address in (*self.list_configured_addresses(peer), *self.list_fallbacks(peer))
+        }
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def handle_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
@@ -202,25 +217,27 @@ class GrpcLinks:
         self._add_unary_method(path.rpartition("/")[2], handle_join_request)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        encoded, metadata, addresses = encode_value(request), self._build_call_metadata(), self._addresses(region)
+        encoded, metadata = encode_value(request), self._build_call_metadata()
+        addresses, fallbacks = self.list_configured_addresses(region), self.list_fallbacks(region)
         failures: list[str] = []
-        refusals: list[DwError] = []
+        refusals: dict[str, DwError] = {}
 
         async def ask_endpoint(address: str) -> bytes | None:
+            if address in fallbacks and refusals.keys() >= set(addresses):  # the endpoints work
+                return None
             key = _ChannelKey(region.authorities, address, request.bulk)
             seconds_left = deadline - self._clock.monotonic()
             reason = "" if key in self._channels else await _check_dial_target(address, seconds_left)
             if not reason:
                 seconds = deadline - self._clock.monotonic()
-                if request.carries_objects and seconds > 0:
-                    seconds = SLOW_LINK_SECONDS
+                seconds = SLOW_LINK_SECONDS if request.carries_objects and seconds > 0 else seconds
                 try:
                     return await self._call(
                         region, key, type(request).__name__, encoded, seconds=seconds, metadata=metadata
                     )
                 except DwError as error:
                     if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, old nodes lack a method
-                        refusals.append(error)
+                        refusals[address] = error
                         return None
                     if not (error.retryable and error.code.startswith("rpc.")):
                         raise
@@ -230,13 +247,25 @@ class GrpcLinks:
             failures.append(f"{address}: {reason}")
             return None
 
-        answer = await self._endpoints.try_in_turn(addresses, ask_endpoint, partial(self._ping, region))
+        answer = await self._endpoints.try_in_turn(addresses, ask_endpoint, partial(self._ping, region), fallbacks)
         if answer is not None:
             reply: A = decode_value(reply_type_of(type(request)), answer)
             return reply
-        if refusals and len(refusals) == len(addresses):
-            raise refusals[-1]
+        if refusals and (refusals.keys() >= set(addresses) or refusals.keys() == set(fallbacks)):
+            raise list(refusals.values())[-1]
         raise _make_unreachable_error(region, failures[0] if failures else "an endpoint is silent")
+
+    async def identify_node(self, region: Region, address: str, seconds: float) -> NodeId | None:
+        """Returns the node of the region that answers a new connection to the address, or None if none does."""
+        if await _check_dial_target(address, seconds):
+            return None
+        async with _dial(address, replace(self._credential, authority=region.authorities.encode())) as channel:
+            method: Any = channel.unary_unary(f"/{SERVICE}/{AskNodeId.__name__}")
+            try:
+                reply = await call(method, b"", seconds=seconds, mutation=False, metadata=self._build_call_metadata())
+            except DwError as error:
+                return UNIDENTIFIED if error.code == UNKNOWN_METHOD else None
+        return decode_value(NodeIdReply, reply).node
 
     async def probe_listener(self, address: str) -> str:
         """Returns why the address does not reach this cluster's inter-region listener, or "" if it does.
@@ -278,15 +307,16 @@ class GrpcLinks:
 
     async def _rank_for_stream(self, region: Region) -> Sequence[str]:
         """Returns the region's addresses, starting with one that answers now. A stream cannot be repeated elsewhere."""
-        addresses, ping = self._addresses(region), partial(self._ping, region)
-        if len(addresses) == 1:
+        addresses, fallbacks = self.list_configured_addresses(region), self.list_fallbacks(region)
+        ping = partial(self._ping, region)
+        if len(addresses) == 1 and not fallbacks:
             return addresses
 
         async def check(address: str) -> str | None:
             return address if await ping(address, KNOCK_SECONDS) else None
 
-        answering = await self._endpoints.try_in_turn(addresses, check, ping)
-        return sorted(addresses, key=lambda address: address != answering)
+        answering = await self._endpoints.try_in_turn(addresses, check, ping, fallbacks)
+        return sorted((*addresses, *fallbacks), key=lambda address: address != answering)
 
     def _reconnect(self, address: str) -> None:
         self._retire_channels([key for key in self._channels if key.address == address])
@@ -321,7 +351,7 @@ class GrpcLinks:
         """
         federation = self._federation()
         senders = max(1, self._count_nodes() * (1 if federation is None else len(federation.peers())))
-        count = min(max(2, STRIPES_MAX // len(self._addresses(region))), STRIPES_PER_LISTENER // senders)
+        count = min(max(2, STRIPES_MAX // len(self.list_configured_addresses(region))), STRIPES_PER_LISTENER // senders)
         stripes = [key._replace(stripe=number) for number in range(1, count + 1)]
         full_bytes = min(STRIPE_BYTES, STRIPE_REQUESTS * size)
         chosen = min(stripes, key=lambda stripe: self._unanswered_bytes[stripe] // full_bytes, default=key)
@@ -342,7 +372,8 @@ class GrpcLinks:
         if self._server is not None:
             self._server.add_generic(SERVICE, {method: grpc.unary_unary_rpc_method_handler(answer)})
 
-    def _addresses(self, region: Region) -> Sequence[str]:
+    def list_configured_addresses(self, region: Region) -> Sequence[str]:
+        """Returns the region's endpoints, or the proxies that replace them."""
         return self._proxies.get(region.name) or region.endpoints
 
     def _get_or_open_channel(self, key: _ChannelKey) -> grpc.aio.Channel:

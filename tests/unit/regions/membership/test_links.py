@@ -15,6 +15,7 @@ import pytest
 from dwd.base.errors import DwError, NotFound, PermissionDenied, Unavailable, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.region_routes import UNIDENTIFIED
 from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.calls import call
@@ -243,3 +244,26 @@ async def test_transfers_continue_when_an_endpoint_goes_silent(eu: Listening) ->
         silent.symmetric_difference_update({1, 2})
         await until(lambda: links._endpoints._endpoints[region.endpoints[0]].answered_at > 0)
         await offer_to_both()
+
+
+@pytest.mark.slow
+async def test_fallback_is_used_only_while_the_endpoint_is_silent(eu: Listening) -> None:
+    silent: set[int] = set()
+    async with two_endpoints(eu, silent) as (links, both):
+        region, fallback = replace(both, endpoints=both.endpoints[:1]), both.endpoints[1]
+        links.list_fallbacks = lambda _: [fallback]
+        for _ in range(4):
+            with pytest.raises(NotFound):
+                await links.ask(region, OFFER, deadline=soon())
+        assert not [key for key in links._channels if key.address == fallback and key.bulk]
+        silent.add(1)
+        with pytest.raises(NotFound):
+            async with asyncio.timeout(PATIENCE_SECONDS):
+                await links.ask(region, OFFER, deadline=soon())
+        assert await links._rank_for_stream(region) == [fallback, *region.endpoints]
+
+
+async def test_node_of_an_earlier_release_answers_unidentified(eu: Listening) -> None:
+    us = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
+    assert await us.identify_node(eu.regions[0], eu.address, PATIENCE_SECONDS) == UNIDENTIFIED
+    assert await us.identify_node(eu.regions[2], eu.address, PATIENCE_SECONDS) is None

@@ -1,0 +1,118 @@
+"""Regions learn each other's listeners, and warn of the loss of the last one that another region reaches."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from dwd.base.ids import NodeId, RegionId, hex_id
+from dwd.base.json_form import to_json
+from dwd.base.loss_outcomes import describe_outcome
+from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.base.replication import Consistency, Replication
+from dwd.cluster.survival.core.verdict import Outcome, Verdict
+from dwd.cluster.survival.endpoint_loss import judge_endpoint_loss, warn_of_endpoint_loss
+from dwd.cluster.survival.rpc.verdicts import encode_verdict
+from dwd.meta.core.control.rows import Liveness, NodeStanding
+from dwd.meta.region_routes import INBOUND, LISTENERS, UNIDENTIFIED, InboundRoutes, Listener, OutboundRoutes, Route
+from dwd.regions.membership.route_finder import _select_dialable, update_routes
+
+N1, N2, N3 = map(NodeId, (1, 2, 3))
+ADDRESSES = {node: f"10.0.0.{node}:7410" for node in (N1, N2, N3)}
+OFFERED = tuple(ADDRESSES.values())
+DIRECT = {node: Route(address=address, node=node) for node, address in ADDRESSES.items()}
+TUNNEL = Route(address="tunnel:7410", node=N1)
+EU = Region(number=RegionId(1), name="eu", endpoints=(ADDRESSES[N1],))
+
+
+def test_only_addresses_that_have_answered_become_fallbacks() -> None:
+    routes = update_routes(OutboundRoutes(), OFFERED, EU.endpoints, [DIRECT[N1], DIRECT[N2]])
+    assert routes.fallbacks == (DIRECT[N2],)
+
+
+def test_fallback_outlasts_an_outage_but_not_its_withdrawal() -> None:
+    known = update_routes(OutboundRoutes(), OFFERED, EU.endpoints, list(DIRECT.values()))
+    assert update_routes(known, OFFERED, EU.endpoints, []) == known
+    assert update_routes(known, OFFERED[:2], EU.endpoints, []).fallbacks == (DIRECT[N2],)
+    assert update_routes(known, (), EU.endpoints, [DIRECT[N1]]).fallbacks == ()
+
+
+def test_node_behind_a_tunnel_is_never_dialed_directly() -> None:
+    assert not update_routes(OutboundRoutes(), OFFERED, [TUNNEL.address], [DIRECT[N1]]).fallbacks
+    known = update_routes(OutboundRoutes(), OFFERED, [TUNNEL.address], [TUNNEL, DIRECT[N1], DIRECT[N2]])
+    assert update_routes(known, OFFERED, [TUNNEL.address], [DIRECT[N1], DIRECT[N2]]).fallbacks == (DIRECT[N2],)
+
+
+def test_offered_addresses_are_checked_and_bounded() -> None:
+    many = [f"10.0.1.{number}:7410" for number in range(50)]
+    assert _select_dialable(["127.0.0.1:7410", "[::1]:7410", "unix:/run/x", *many], EU) == tuple(many[:8])
+
+
+def build_view(listeners, *reached, down=(), drained=(), others=("us",), is_proxied=False):
+    """Returns the view of region eu, which has three nodes and the quorum bucket `orders`."""
+    regions = (EU, *(Region(number=RegionId(number), name=name) for number, name in enumerate(others, start=2)))
+    records = {f"{LISTENERS}/{hex_id(node)}": Listener(address=address) for node, address in listeners.items()}
+    records |= {f"{INBOUND}/{each.number}": InboundRoutes(routes=reached, is_proxied=is_proxied) for each in regions}
+    nodes = [
+        SimpleNamespace(
+            node=node,
+            name=f"n{node}",
+            liveness=Liveness.DOWN if node in down else Liveness.UP,
+            standing=NodeStanding.DRAINED if node in drained else NodeStanding.ACTIVE,
+            addresses=SimpleNamespace(grpc=f"10.0.0.{node}:7400"),
+        )
+        for node in ADDRESSES
+    ]
+    return Mock(
+        federation=lambda: Federation(own=EU, charter=FederationConfig(identity="f", revision=1, regions=regions)),
+        topology=lambda: SimpleNamespace(nodes=nodes, settings=()),
+        find_record=lambda path: SimpleNamespace(body=to_json(records[path])) if path in records else None,
+        buckets=lambda: [SimpleNamespace(name="orders"), SimpleNamespace(name="logs")],
+        replication=lambda name: Replication(consistency=Consistency.QUORUM) if name == "orders" else Replication(),
+        get_strong_config=lambda _: None,
+    )
+
+
+def test_only_listener_is_named_with_its_effects_and_the_remedy() -> None:
+    view = build_view({N1: ADDRESSES[N1], N2: "", N3: ""})
+    (finding,) = judge_endpoint_loss(view, {N1})
+    assert "the only endpoint of eu for us (10.0.0.1:7410) would go with n1" in finding.text
+    assert "replication from us to eu would stop" in finding.text
+    assert finding.text.endswith("a quorum of regions: orders")
+    assert 'on n2, after adding regions = "10.0.0.2:7410"' in finding.commands[0]
+    assert finding.commands[1].startswith("dwctl region set eu --endpoint 10.0.0.1:7410 --endpoint 10.0.0.2:7410 #")
+    assert describe_outcome(encode_verdict(Verdict(findings=(finding,)))) == "replication stops, recoverable"
+    assert not judge_endpoint_loss(view, {N2, N3})
+
+
+@pytest.mark.parametrize(
+    ("stopped", "down", "is_cut"),
+    [({N1}, (), False), ({N2}, (), False), ({N1, N2}, (), True), ({N2}, (N1,), True), ({N1, N3}, (), False)],
+)
+def test_listener_counts_only_if_the_other_region_has_reached_it(stopped, down, is_cut) -> None:
+    assert bool(judge_endpoint_loss(build_view(ADDRESSES, DIRECT[N1], DIRECT[N2], down=down), stopped)) == is_cut
+
+
+def test_plan_counts_a_drained_node_as_off() -> None:
+    assert not warn_of_endpoint_loss(build_view(ADDRESSES, DIRECT[N1], DIRECT[N2]), {N1})
+    (warning,) = warn_of_endpoint_loss(build_view(ADDRESSES, DIRECT[N1], DIRECT[N2], drained=(N2,)), {N1})
+    assert "would go with n1, n2" in warning
+    assert "--endpoint 10.0.0.3:7410" in warning
+
+
+def test_quorum_of_three_regions_outlasts_one() -> None:
+    (finding,) = judge_endpoint_loss(build_view(ADDRESSES, DIRECT[N1], others=("us", "ap")), {N1})
+    assert "orders" not in finding.text
+
+
+def test_outcome_is_unknown_if_the_endpoint_may_lead_to_the_lost_node() -> None:
+    (finding,) = judge_endpoint_loss(build_view(ADDRESSES, replace(TUNNEL, node=UNIDENTIFIED)), {N1})
+    assert finding.outcome is Outcome.UNKNOWN
+
+
+def test_remedy_names_region_proxies_where_they_replace_the_endpoints() -> None:
+    (finding,) = judge_endpoint_loss(build_view(ADDRESSES, TUNNEL, is_proxied=True), {N1})
+    assert ["region_proxies" in command for command in finding.commands] == [True]
