@@ -17,7 +17,7 @@ from dwd.base.units import counted, format_duration
 from dwd.features.runbooks.calls import Webhooks, call, format_step_error, webhook_of
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.core.admin_port import Actor
-from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task, mark_failed
+from dwd.features.runbooks.core.interpreter import Interpreter, Mode, Task
 from dwd.features.runbooks.core.model import Action, Entry, Runbook, State
 from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.rows import Role, Standing
@@ -61,9 +61,9 @@ class DryRun:
                 return entry
             entry = await self._check_step(task, replace(entry, state=State.PLANNED))
         except (InvalidArgument, PermissionDenied) as error:
-            return mark_failed(entry, format_step_error(error, self._secrets))
+            return task.fail(entry, format_step_error(error, self._secrets))
         except DwError as error:
-            entry = mark_failed(entry, format_step_error(error, self._secrets))
+            entry = task.fail(entry, format_step_error(error, self._secrets))
         if entry.state is State.FAILED and self._changed:
             why = "" if entry.output is not None else f": {entry.error}"
             return replace(entry, state=State.UNSURE, error=f"would fail now, but earlier steps may change that{why}")

@@ -158,7 +158,7 @@ class StepExecutor:
             if error.code == FENCED:
                 raise
             forgotten = entry.job and isinstance(error, NotFound)  # control keeps only the latest jobs that are over
-            return (mark_in_doubt if forgotten else mark_failed)(entry, format_step_error(error, self._secrets))
+            return (mark_in_doubt if forgotten else task.fail)(entry, format_step_error(error, self._secrets))
         except Exception as error:  # noqa: BLE001 - a defect in one step must not keep the run from being undone
             _log.exception("runbook step failed with an internal error", job=job_name(self._job.id), step=entry.path)
             return mark_failed(entry, f"internal error: {type(error).__name__}")
@@ -175,7 +175,7 @@ class StepExecutor:
             unknown = isinstance(error, OutcomeUnknown | DeadlineExceeded) and (
                 owes_undo or not self._is_repeatable(task)
             )
-            return (mark_in_doubt if unknown else mark_failed)(entry, format_step_error(error, self._secrets))
+            return (mark_in_doubt if unknown else task.fail)(entry, format_step_error(error, self._secrets))
         self._secrets |= secrets
         self._unsealed[task.path] = encode_secrets(secrets)
         return await run_in_pool(task.apply_result, entry, result)
@@ -245,7 +245,7 @@ class StepExecutor:
             await self._back_off(entry)
         if row.state is not JobState.DONE:
             why = f"failed: {row.error}" if row.error else "timed out" if late else "was cancelled"
-            return mark_failed(entry, f"{job_name(job)} {why}")
+            return task.fail(entry, f"{job_name(job)} {why}")
         result = {"job": job_name(job), "result": row.result}
         return await run_in_pool(task.apply_result, replace(entry, text=row.result), result)
 

@@ -20,7 +20,8 @@ from dwd.features.runbooks.api.lint import chosen_source, describe_runbook, lint
 from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.features.runbooks.core import replies
 from dwd.features.runbooks.core.admin_port import Actor
-from dwd.features.runbooks.core.model import JOB_KIND, Entry, Reply, Runbook
+from dwd.features.runbooks.core.model import JOB_KIND, Entry, Reply, Runbook, flatten_steps
+from dwd.features.runbooks.core.options import explain_options
 from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import mask_secrets, reveal_secrets
 from dwd.features.runbooks.core.templates import as_text
@@ -134,6 +135,8 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         for step in reply.steps:
             if child := children.get(step.job):
                 step.text, step.next = child.blocker or child.step_name, f"see `dwctl job watch {step.job}`"
+                if "--" in child.blocker:
+                    step.text = await self._explain_blocker(record.value.source, step.step, child.blocker)
         return reply
 
     async def ApproveRunbookStep(self, request: pb.RunbookWord, context: Context) -> pb.RunbookStep:
@@ -163,6 +166,12 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return _encode_step(
             await self._record_reply(request, context, replies.SCRIPT, replies.abandon_script), request.job
         )
+
+    async def _explain_blocker(self, source: str, path: str, blocker: str) -> str:
+        """Adds to the blocker of a step's job how to give the options that it names."""
+        runbook, name = await load(self._runbooks, source), path.partition(".")[0]
+        notes = (explain_options(runbook, step, blocker) for step in flatten_steps(runbook.steps) if step.id == name)
+        return "; ".join(filter(None, (blocker, *notes)))
 
     def _inline_stored_source(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""

@@ -15,6 +15,7 @@ from typing import Any
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.features.runbooks.core.model import APPROVALS_MAX, OPEN, Action, Entry, Runbook, State, Step, clip_text
+from dwd.features.runbooks.core.options import explain_options
 from dwd.features.runbooks.core.secrecy import check_secret_fields
 from dwd.features.runbooks.core.templates import (
     UNKNOWN,
@@ -62,6 +63,12 @@ class Task:
     error: str = ""
     stop: bool = False
     """True if the run was cancelled while this step was in progress."""
+    runbook: Runbook | None = None
+
+    def fail(self, entry: Entry, why: str) -> Entry:
+        """Marks the step as failed by a refusal, and adds how to give the options that the refusal names."""
+        entry, note = mark_failed(entry, why), self.runbook and explain_options(self.runbook, self.step, why)
+        return replace(entry, error=f"{entry.error}; {clip_text(note, ERROR_BYTES_MAX)}") if note else entry
 
     def create_entry(self, number: int, now_ms: int) -> Entry:
         """Returns the step's initial record."""
@@ -138,6 +145,10 @@ class Interpreter:
         self._prepared: dict[str, Task] = {}
 
     def plan_next_steps(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
+        turn = self._walk(entries, mode)
+        return replace(turn, tasks=tuple(replace(task, runbook=self._runbook) for task in turn.tasks))
+
+    def _walk(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
         forward = _Walk(entries, self._prepared, mode)
         failure = forward.visit_sequence(self._runbook.steps, "", {**self._variables, "steps": {}}, self._room) or ""
         if forward.tasks or mode is Mode.REHEARSE or not (failure or mode is Mode.CANCEL):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
 from enum import StrEnum
 from typing import Any
@@ -144,6 +144,13 @@ class Entry:
     """Whether the step's job was already running when the step began. If so, this run must not cancel the job."""
     claimed: bool = False
     """Whether a dwctl process has reserved the step's script in order to run it. No other process may then run it."""
+
+
+def flatten_steps(steps: Sequence[Step]) -> Iterator[Step]:
+    """Yields the steps and their children in order, without `undo` and `on_failure` steps."""
+    for step in steps:
+        yield step
+        yield from flatten_steps(step.children)
 
 
 def clip_text(text: str, bytes_max: int) -> str:

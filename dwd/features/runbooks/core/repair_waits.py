@@ -14,10 +14,10 @@ setting `heal.fully_redundant`, an operator can instead choose one release's mea
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
-from dwd.features.runbooks.core.model import Action, Step
+from dwd.features.runbooks.core.model import Action, Step, flatten_steps
 
 _MOVING_JOBS = frozenset({"device.drain", "node.replace"})
 _SAFE_JOBS = _MOVING_JOBS | {"cluster.verify", "device.retire"}
@@ -30,15 +30,9 @@ _REPAIRED = (
 
 def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:
     """Returns the steps, with the checks that wait for repair rewritten to 1.1's meaning of `fully_redundant`."""
-    ordered = list(_flatten(steps))
+    ordered = list(flatten_steps(steps))
     waits = {step.id for i, step in enumerate(ordered) if _waits_for_repair(step, ordered[:i], ordered[i + 1 :])}
     return tuple(_rewrite_waits_in_step(step, waits) for step in steps)
-
-
-def _flatten(steps: Sequence[Step]) -> Iterator[Step]:
-    for step in steps:
-        yield step
-        yield from _flatten(step.children)
 
 
 def _waits_for_repair(step: Step, before: Sequence[Step], after: Sequence[Step]) -> bool:

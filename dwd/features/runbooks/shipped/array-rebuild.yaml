@@ -5,6 +5,8 @@ description: |
   Until the device is retired, cancelling the run returns it to service.
 parameters:
   device: {required: true, description: "Device ID, as shown by `dwctl device list`."}
+  force: {type: boolean, description: Drain although space is short or a survival goal would be missed.}
+  discard: {type: boolean, description: Retire the device although it still stores data.}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -15,12 +17,20 @@ steps:
     keep: result.devices.filter(d, d.id.startsWith(params.device))[0].state
   - id: drain
     title: Drain the device, unless it has failed or is lost
-    if: "!(steps.state in ['failed', 'lost'])"
+    if: "!(steps.state in ['failed', 'lost']) && !params.force"
     do: device.drain
     with: &device
       device: ${{ params.device }}
     undo:
       - {id: undrain, do: device.undrain, with: *device}
+  - id: drain_forced
+    title: Drain the device by force
+    if: "!(steps.state in ['failed', 'lost']) && params.force"
+    do: device.drain
+    force: true
+    with: *device
+    undo:
+      - {id: undrain_forced, do: device.undrain, with: *device}
   - id: whole
     title: Wait for full redundancy
     check: Admin/ClusterStatus
@@ -33,14 +43,23 @@ steps:
   - id: approval
     title: Get approval
     if: params.approvals > 0
-    approve: Permanently retire device ${{ params.device }}? Its data has been rebuilt on other devices.
+    approve: >-
+      Permanently retire device ${{ params.device }}?
+      ${{ params.discard ? 'Any data left on it is discarded.' : 'Its data has been rebuilt on other devices.' }}
     role: operator
     count: ${{ params.approvals }}
   - id: retire
     title: Retire the device
+    if: "!params.discard"
     do: device.retire
     with: *device
     retry: {attempts: 5, pause: 10s}
+  - id: retire_forced
+    title: Retire the device and discard its data
+    if: params.discard
+    do: device.retire
+    force: true
+    with: *device
   - id: tell
     title: Notify the team
     notify: Device ${{ params.device }} is retired and can be removed.

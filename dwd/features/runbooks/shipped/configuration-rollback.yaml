@@ -10,6 +10,7 @@ parameters:
   settings: {type: integer, default: -1, description: Settings version to roll back to; -1 keeps the current settings.}
   layout: {type: boolean, default: true, description: Whether to roll back the layout.}
   epoch: {type: integer, description: Layout epoch to roll back to; 0 means the previous layout.}
+  force: {type: boolean, description: Apply the layout although it tolerates fewer failures than the profiles promise.}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -60,7 +61,9 @@ steps:
   - id: approval
     title: Get approval
     if: params.layout && params.approvals > 0
-    approve: Roll back to the earlier layout? This moves ${{ human_bytes(steps.staged.moved) }}.
+    approve: >-
+      Roll back to the earlier layout? This moves ${{ human_bytes(steps.staged.moved) }}.
+      ${{ params.force ? 'The safety checks are overridden.' : '' }}
     role: operator
     count: ${{ params.approvals }}
   - id: settings
@@ -93,6 +96,7 @@ steps:
     do: Layouts/ApplyLayout
     with:
       hash: ${{ steps.staged.hash }}
+      force: ${{ params.force }}
     keep: result.epoch
   - id: tell
     title: Notify the team

@@ -4,6 +4,7 @@ description: Join the new node first, with `dwctl node join-token` and `dwd join
 parameters:
   node: {required: true, description: Node to remove.}
   successor: {required: true, description: Node that replaces it.}
+  force: {type: boolean, description: Replace the node although the remaining nodes lack space or redundancy.}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -12,6 +13,7 @@ steps:
     check: Jobs/PlanJob
     with:
       kind: node.replace
+      force: ${{ params.force }}
       arguments: &nodes
         node: ${{ params.node }}
         successor: ${{ params.successor }}
@@ -24,7 +26,14 @@ steps:
     count: ${{ params.approvals }}
   - id: replace
     title: Move Raft replicas and data, then remove the old node
+    if: "!params.force"
     do: node.replace
+    with: *nodes
+  - id: replace_forced
+    title: Replace the node by force
+    if: params.force
+    do: node.replace
+    force: true
     with: *nodes
   - id: whole
     title: Wait for full redundancy

@@ -8,6 +8,8 @@ parameters:
   backup: {description: Backup to restore. Defaults to the latest state.}
   to_bucket: {description: Restore into this bucket instead.}
   overwrite: {type: boolean, description: Replace existing objects. Approval is required only with this option.}
+  versions: {description: "Which versions to restore: all (the default), latest or conflicts."}
+  fresh: {type: boolean, description: "Ignore an unfinished attempt, and also restore objects deleted since."}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -23,6 +25,8 @@ steps:
         backup: ${{ params.backup }}
         to_bucket: ${{ params.to_bucket }}
         overwrite: "${{ params.overwrite ? 'true' : 'false' }}"
+        versions: ${{ params.versions }}
+        fresh: "${{ params.fresh ? 'true' : '' }}"
     keep: result.lines + result.estimates + result.warnings
   - id: approval
     title: Get approval

@@ -24,7 +24,8 @@ steps:
       ${{ size(result.groups) }} groups have no quorum, and
       ${{ size(result.groups.filter(g, g.losses_possible)) }} of them may lose acknowledged writes.
       Make sure that ${{ result.gone.map(n, n.name) }} stay off. Then run
-      `dwctl cluster recover apply --hash ${{ result.hash }}`.
+      `dwctl cluster recover apply --hash ${{ result.hash }}${{ result.refusal != '' ? ' --force' : '' }}`.
+      ${{ result.refusal }}
   - id: recovered
     title: Recover
     if: steps.health == 'unavailable'
