@@ -64,6 +64,8 @@ BACKGROUND_BYTES_MAX = 64 * MIB
 """This node's memory limit for blocks that it is repairing, moving, re-encoding or sampling."""
 BATCH_SHARE = 0.25
 """The share of the time of `read_many` for its batch. The rest is for reading around a device that hangs."""
+PROBE_KEY = ".dwd-readiness-probe"
+"""The owner's key for a block that only tests whether writes work, and is never committed."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
 
@@ -191,7 +193,8 @@ class ErasureBlockStore:
                 continue
             if scheme.scheme == wanted.scheme:
                 return stored
-            telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
+            if owner.key != PROBE_KEY:  # the count raises an alert about users' objects
+                telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
         can_enable = (
             not is_fixed and self._judge_one_node_write(wanted, owner.bucket, refusers) is Permission.NOT_ENABLED

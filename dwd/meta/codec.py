@@ -46,7 +46,7 @@ from dwd.meta.core.shard.restore import commands as placing_commands
 from dwd.meta.core.shard.strong import commands as strong_commands
 from dwd.meta.core.shard.trash import commands as trash_commands
 from dwd.pb.blocks.v1 import pins_pb2, rebuilds_pb2
-from dwd.pb.failover.v1 import probes_pb2
+from dwd.pb.failover.v1 import probes_pb2, trials_pb2
 from dwd.pb.federation.v1 import approvals_pb2, links_pb2
 from dwd.pb.geo.v1 import lending_pb2, offers_pb2, quorum_pb2, tree_pb2, voting_pb2
 from dwd.pb.meta.v1 import (
@@ -93,6 +93,7 @@ _MESSAGES = (
     outbox_pb2,
     quorum_pb2,
     probes_pb2,
+    trials_pb2,
     pins_pb2,
     placing_pb2,
     rebuilds_pb2,

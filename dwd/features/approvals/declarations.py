@@ -79,7 +79,7 @@ blocks.auto_convert blocks.default_profile blocks.tier classes.allowed_numbers c
 compliance.directory_people compliance.hipaa compliance.incident_silence compliance.iso27001 compliance.logoff
 compliance.pci compliance.review_interval compliance.soc2 heal.fully_redundant layout.automatic
 notifications.outbox_bytes_max objects.default_compression objects.minio_compatible objects.new_buckets
-regions.strong_deleted_keys_max regions.when_cut_off scrub.window security.brute_force.answer
+regions.strong_deleted_keys_max regions.trial_budget regions.when_cut_off scrub.window security.brute_force.answer
 security.distributed.answer security.distributed.limit security.enumeration.answer security.enumeration.limit
 security.learning_time security.listing_sweep.answer security.listing_sweep.limit security.lock_familiar
 security.lockout_failures security.lockout_time security.new_network.answer security.rate.answer security.rate.limit

@@ -58,4 +58,7 @@ def find_alert_weaknesses(snapshot: AlertSnapshot) -> Iterator[Weakness]:
         if check and rule and alert.clear_steady_ms is None and not alert.resolved_unix_ms:
             problem = f"alert {alert.rule} is {alert.state}: {rule.summary_of(alert.labels)}"
             command, fails_requests = rule.command_of(alert.labels), alert.rule in _FAILING_REQUESTS
-            yield Weakness(check=check, problem=problem, command=command, fails_requests=fails_requests)
+            vault_of = dict(alert.labels).get("node", "") if alert.rule == "VaultUnavailable" else ""
+            yield Weakness(
+                check=check, problem=problem, command=command, fails_requests=fails_requests, vault_of=vault_of
+            )

@@ -1,12 +1,13 @@
-"""Gives the failover readiness monitor a function that collects this region's configuration.
+"""Gives the failover readiness monitor the functions that collect this region's configuration and run its trials.
 
-The collecting code is loaded on first use.
+Their code is loaded on first use.
 """
 
 from __future__ import annotations
 
 from dwd.features.context import FeatureContext
 from dwd.regions.failover.core.inventory import Inventory
+from dwd.regions.failover.core.trial_results import TrialReport
 from dwd.runtime import lazy
 
 
@@ -16,5 +17,10 @@ def start(context: FeatureContext) -> None:
         inventory: Inventory = await collect_inventory(context)
         return inventory
 
+    async def run_trials(seconds: float, age_ms_max: int) -> TrialReport:
+        runner = await context.build("dwd.features.readiness.trials:build_runner")
+        report: TrialReport = await runner.run(seconds, age_ms_max)
+        return report
+
     if (monitor := context.regions.failover.readiness) is not None:
-        monitor.collect = collect
+        monitor.collect, monitor.trials.run = collect, run_trials

@@ -224,6 +224,12 @@ class VaultKeys:
             if cached.fetching is not None:
                 _ = await asyncio.wait([cached.fetching])
 
+    async def refresh(self, name: str, box: bytes) -> None:
+        """Fetches the key now, even if it is cached or has just failed. Raises Unavailable or VersionRefused."""
+        await self._fetch(cached := self._get_entry(name, box))
+        if cached.failure:
+            raise Unavailable(KMS_UNAVAILABLE, cached.failure)
+
     def _get_entry(self, name: str, box: bytes) -> _Cached:
         if (cached := self._cached.get(name)) is None or cached.box != box:
             wrapped = open_vault_key(self._ring, name, box)

@@ -110,3 +110,20 @@ class AskInventory(Ask[EncodedInventory]):
     """Asks a data region for its local, unreplicated configuration."""
 
     audience: ClassVar[Audience] = Audience.STALE
+
+
+@frozen
+class EncodedTrials:
+    """A region's `TrialReport` as JSON."""
+
+    document: bytes
+
+
+@frozen
+class AskTrials(Ask[EncodedTrials]):
+    """Asks a data region to try reads and writes without the others. Releases before 1.5 lack this request."""
+
+    audience: ClassVar[Audience] = Audience.STALE
+    time_limit_ms: int
+    age_ms_max: int = 0
+    """The age up to which the last successes are good enough."""

@@ -2,7 +2,8 @@
 
 The check runs on request and every few minutes. Each region stores the last known configuration (inventory) of the
 others. It can thus still compare itself with a region that has been lost. The regions' present state is never stored.
-`dwd.regions.failover.core.region_loss` judges from it what a loss does to each bucket.
+`dwd.regions.failover.core.region_loss` judges from it what a loss does to each bucket. That state includes the results
+of real reads and writes (`dwd.regions.failover.trials`).
 
 Invariants: a region that could not be asked never counts as ready. The check is only advice: neither its findings nor
 its errors stop a failover.
@@ -12,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -33,9 +34,11 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
 from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_loss
 from dwd.regions.failover.core.reports import Arrears, sum_arrears
+from dwd.regions.failover.core.trial_results import TrialReport
 from dwd.regions.failover.derived_facts import derive_facts
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
+from dwd.regions.failover.trials.exchange import TrialExchange
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.regions.replication.shard_config import try_get_replication
 from dwd.runtime.concurrency import first_error, map_concurrent
@@ -45,6 +48,8 @@ from dwd.runtime.worker import Progress
 CHECK_SECONDS = 300.0
 ASK_SECONDS, HURRIED_ASK_SECONDS = 15.0, 4.0
 POLL_SECONDS = 0.5
+RECENT_TRIALS_MS = 240_000
+"""The age up to which the last trials serve a caller that needs no new ones. Each scheduled check finds them older."""
 FINDINGS_PER_CHECK_MAX = 20
 PLAN_LINES_MAX = 20
 _NOT_ASKED = "not asked"
@@ -77,6 +82,15 @@ class _Response:
 
     inventory: Inventory | None
     error_code: str = ""
+
+    def add_trials(self, trials: TrialReport | None) -> _Response:
+        """Adds the trials to the facts, and drops the alerts that they disprove."""
+        if trials is None or self.error_code or self.inventory is None or self.inventory.facts is None:
+            return self
+        node = trials.vault_works_on
+        weaknesses = tuple(each for each in self.inventory.weaknesses if not node or each.vault_of != node)
+        facts = replace(self.inventory.facts, trials=trials)
+        return _Response(replace(self.inventory, facts=facts, weaknesses=weaknesses))
 
     @property
     def facts(self) -> RegionFacts | None:
@@ -125,6 +139,7 @@ class ReadinessMonitor:
 
         It is set from outside, because most configuration belongs to `dwd.features`, which is a higher layer.
         """
+        self.trials = TrialExchange(links, clock)
         links.serve(AskInventory, self._serve_inventory)
 
     def export_gauge(self) -> Callable[[], None]:
@@ -134,14 +149,17 @@ class ReadinessMonitor:
     async def work(self) -> Progress:
         """Checks the failover readiness of all data regions, if this node leads the control group."""
         if self.collect and has_peer_data_region(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
-            await self.check()
+            await self.check(trial_age_ms_max=RECENT_TRIALS_MS)
         else:
             self._warnings = {}
         return Progress.IDLE
 
-    async def check(self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS) -> Readiness:
+    async def check(
+        self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS, trial_age_ms_max: int = 0
+    ) -> Readiness:
         """Checks whether `target` is ready to replace `source`. An empty name stands for every data region.
 
+        The regions repeat the trials that have failed, or are older than `trial_age_ms_max`.
         Raises NotFound, InvalidArgument, and the errors of `MetaClient`.
         """
         matrix = await self._read_matrix()
@@ -150,7 +168,8 @@ class ReadinessMonitor:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
         number = self._checks_started = self._checks_started + 1
-        responses = await self._fetch_when_accounts_agree(matrix, seconds)
+        fetching = partial(self._fetch_when_accounts_agree, matrix, seconds)
+        responses = await self._fetch_with_trials(matrix, fetching, {source}, seconds, trial_age_ms_max)
         if not any(response.error_code for response in responses.values()):
             unmeasured = [direction for direction in directions if not responses[direction.source].measures_backlogs]
             matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
@@ -168,7 +187,10 @@ class ReadinessMonitor:
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
         """Returns the findings as lines for a failover plan. With `is_lost`, the source region is not contacted."""
         matrix, directions = await self._read_matrix(), [Direction(source, target)]
-        responses = await self._fetch_inventories(matrix, HURRIED_ASK_SECONDS, lost=source.name if is_lost else "")
+        fetching = partial(self._fetch_inventories, matrix, HURRIED_ASK_SECONDS, lost=source.name if is_lost else "")
+        responses = await self._fetch_with_trials(
+            matrix, fetching, {source.name}, HURRIED_ASK_SECONDS, RECENT_TRIALS_MS
+        )
         report = self._compare(matrix, directions, responses)
         lines = [
             f"{'not ready' if finding.is_warning else 'note'}: {finding.problem}; "
@@ -190,7 +212,8 @@ class ReadinessMonitor:
         matrix = await self._read_matrix()
         config = matrix.federation.charter
         lost = [config.region_by_name(name) for name in dict.fromkeys(names)]
-        responses = await self._fetch_when_accounts_agree(matrix, ASK_SECONDS)
+        fetching = partial(self._fetch_when_accounts_agree, matrix, ASK_SECONDS)
+        responses = await self._fetch_with_trials(matrix, fetching, names, ASK_SECONDS, 0)
         report = judge_loss(config, self._list_buckets(), _collect_facts(responses), lost)
         sources = [region for region in lost if report.target and not region.witness]
         directions = (Direction(source, config.region_by_name(report.target)) for source in sources)
@@ -201,7 +224,9 @@ class ReadinessMonitor:
         """Returns a line for each bucket that does not serve without `source`, which is not contacted."""
         try:
             matrix = await self._read_matrix()
-            facts = _collect_facts(await self._fetch_inventories(matrix, ASK_SECONDS, lost=source.name))
+            fetching = partial(self._fetch_inventories, matrix, ASK_SECONDS, lost=source.name)
+            responses = await self._fetch_with_trials(matrix, fetching, {source.name}, ASK_SECONDS, RECENT_TRIALS_MS)
+            facts = _collect_facts(responses)
             config = matrix.federation.charter
             source, target = map(config.region_by_number, (source.number, target.number))
             if target.name in facts:
@@ -226,6 +251,32 @@ class ReadinessMonitor:
             await asyncio.sleep(POLL_SECONDS)
             matrix = await self._read_matrix()
         return matrix
+
+    async def _fetch_with_trials(
+        self,
+        matrix: Matrix,
+        fetch: Callable[[], Coroutine[None, None, dict[Region, _Response]]],
+        lost: Collection[str],
+        seconds: float,
+        age_ms_max: int,
+    ) -> dict[Region, _Response]:
+        """Runs `fetch` while the data regions that are not `lost` run their trials, and combines the answers."""
+        own, members = matrix.federation.own, matrix.federation.charter.members()
+        survivors = [region for region in members if not (own.witness or region.witness or region.name in lost)]
+        try:
+            async with asyncio.TaskGroup() as group:
+                trials = {
+                    region: group.create_task(self.trials.fetch(region, own, seconds, age_ms_max))
+                    for region in survivors
+                }
+                responses = await fetch()
+                for region, task in trials.items():
+                    if region in responses and not responses[region].error_code:
+                        responses[region] = responses[region].add_trials(await task)
+                    task.cancel()  # a silent region is not waited for twice
+        except BaseExceptionGroup as failures:
+            raise first_error(failures) from failures
+        return responses
 
     async def _fetch_when_accounts_agree(self, matrix: Matrix, seconds: float) -> dict[Region, _Response]:
         """Asks again while users, keys or buckets differ, for a quarter of `seconds`. A change may be on its way."""
@@ -373,13 +424,18 @@ class ReadinessMonitor:
             direction, matrix.federation.charter, target, self._clock.unix_ms()
         )
         if target and direction.target not in silent:
-            if outage := "cannot serve all data" if target.is_unavailable else target.facts and target.facts.outage:
-                yield direction.report("state", f"{direction.target.name} {outage}", "dwctl why cluster")
-            yield from loss_findings.find_weaknesses(direction, target.weaknesses)
+            yield from self._check_target(direction, target, target_facts)
             yield from obstacles.find_capacity_obstacles(direction, source, target, backlog)
         if source and target:
             is_shared = partial(self._is_bucket_in_both_regions, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
+
+    def _check_target(self, direction: Direction, target: Inventory, facts: RegionFacts | None) -> Iterator[Finding]:
+        if outage := "cannot serve all data" if target.is_unavailable else target.facts and target.facts.outage:
+            yield direction.report("state", f"{direction.target.name} {outage}", "dwctl why cluster")
+        if facts and not facts.is_derived and self.trials.run:
+            yield from loss_findings.find_trial_gaps(direction, facts.trials)
+        yield from loss_findings.find_weaknesses(direction, target.weaknesses)
 
     def _is_bucket_in_both_regions(self, direction: Direction, bucket: str) -> bool:
         view = self._meta.view

@@ -196,6 +196,8 @@ KINDS = (
                 "left-copies",
                 "region-removal",
                 "region-inventory",
+                "region-trials",
+                "region-trial-budget",
                 "region-waiver",
             ),
             _REGIONS,

@@ -10,6 +10,7 @@ from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.core.trial_results import TrialReport
 
 OLD_DISKS = "was started with outdated disks, and is catching up"
 
@@ -26,6 +27,8 @@ class Weakness:
     is_warning: bool = True
     fails_requests: bool = False
     """Whether some client requests fail because of it."""
+    vault_of: str = ""
+    """The node that cannot use Vault, if that is the problem. A later trial on that node can disprove it."""
 
 
 @frozen
@@ -50,3 +53,10 @@ class RegionFacts:
     """Whether the region runs release 1.3, so that the asking region has derived these facts."""
     unasked_buckets: tuple[str, ...] = ()
     """The strong buckets for which `absent_voters` could not be derived."""
+    trials: TrialReport | None = None
+    """What the region has tried. The asking region adds it, unless the region's release has no trials."""
+
+    @property
+    def is_failing(self) -> bool:
+        """Whether some requests are known to fail in the region."""
+        return bool(self.outage) or (self.trials is not None and self.trials.has_failures)

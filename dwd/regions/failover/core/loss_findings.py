@@ -10,8 +10,10 @@ from dwd.cluster.survival.core.verdict import Need, Outcome, Verdict, rank_outco
 from dwd.regions.failover.core.facts import Weakness
 from dwd.regions.failover.core.inventory import Direction, Finding
 from dwd.regions.failover.core.region_loss import BucketVerdict, LossReport
+from dwd.regions.failover.core.trial_results import TrialReport, describe_age
+from dwd.regions.failover.trials.settings import TRIAL_BUDGET
 
-BUCKETS, MAJORITY = "buckets", "majority"
+BUCKETS, MAJORITY, TRIALS = "buckets", "majority", "trials"
 BUCKETS_NAMED_MAX = 10
 VERDICT_BUCKETS_MAX = 1_000
 
@@ -24,7 +26,8 @@ def find_loss_obstacles(direction: Direction, report: LossReport) -> Iterator[Fi
         problem = report.failover.reason if is_blocked else f"{target} does not reach {', '.join(report.down)}"
         yield direction.report(MAJORITY, problem, "dwctl region health", warn=is_blocked)
     for bucket in (bucket for bucket in report.buckets if bucket.is_affected):
-        if bucket.service.findings:
+        # `find_trial_gaps` reports each of the target's gaps once, for all its buckets
+        if any(each.need is Need.REGIONS or bucket.served_by != target for each in bucket.service.findings):
             problem = f"without {source}, {_describe_bucket(bucket)}"
             yield direction.report(BUCKETS, problem, _choose_command(direction, bucket), run_in=bucket.served_by)
         elif bucket.served_by != target:
@@ -40,6 +43,19 @@ def find_weaknesses(direction: Direction, weaknesses: Iterable[Weakness]) -> Ite
         if weakness.without in {"", direction.source.name}:
             problem = f"in {direction.target.name}, {weakness.problem}"
             yield direction.report(weakness.check, problem, weakness.command, warn=weakness.is_warning)
+
+
+def find_trial_gaps(direction: Direction, trials: TrialReport | None) -> Iterator[Finding]:
+    """Yields a finding for each read or write that the target has failed at, or has not tried."""
+    target = direction.target.name
+    if trials is None:
+        yield direction.report(TRIALS, describe_age(target, None), "dwctl upgrade plan RELEASE", warn=False)
+        return
+    for gap in trials.gaps:
+        yield direction.report(TRIALS, f"{target} {gap.problem}", gap.command)
+    if trials.is_budget_spent:
+        problem = f"{target} has used this hour's requests to tiers and Vault, so some trials were not repeated"
+        yield direction.report(TRIALS, problem, f"dwctl settings set {TRIAL_BUDGET.name} REQUESTS", warn=False)
 
 
 def summarize_loss(report: LossReport, findings: Iterable[Finding]) -> Verdict:
@@ -64,6 +80,8 @@ def summarize_loss(report: LossReport, findings: Iterable[Finding]) -> Verdict:
     if omitted := len(troubled[VERDICT_BUCKETS_MAX:]):
         notes.append(f"{omitted:,} more buckets are affected, and none of them is worse than the last one listed")
     notes += list(_list_bucket_notes(report))[:VERDICT_BUCKETS_MAX]
+    if report.has_target_reported:
+        notes.append(describe_age(report.target, report.trials))
     for warning in (finding for finding in findings if finding.is_warning):
         if warning.check == "named_keys":
             results.append(verdict.Finding(outcome=Outcome.UNKNOWN, need=Need.KEYS, text=warning.problem))

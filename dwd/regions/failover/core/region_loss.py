@@ -4,7 +4,7 @@ Readiness, failover plans, automatic failover and `dwctl what-if` all use `judge
 
 Invariants:
 * A region that does not answer now is not counted as a voter or a copy.
-* An answer that depends on a missing fact is UNKNOWN.
+* An answer that depends on a missing fact is UNKNOWN. So is one that depends on a failed or missing trial.
 * A bucket's commands work when they are run in order, in its serving region, after the failover.
 
 Hazard: the rules repeat those of `dwd.regions.replication.quorum`, `dwd.regions.replication.levels` and
@@ -22,6 +22,7 @@ from dwd.base.strong_buckets import COPIES, Pact, PactState
 from dwd.base.units import counted, format_bytes, format_duration, join_first_few
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict
 from dwd.regions.failover.core.facts import RegionFacts
+from dwd.regions.failover.core.trial_results import TrialReport
 from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 
 
@@ -70,6 +71,8 @@ class LossReport:
     has_target_reported: bool
     down: tuple[str, ...] = ()
     """The regions that are not lost, but that `target` does not reach now."""
+    trials: TrialReport | None = None
+    """What `target` has tried, if it has reported that."""
 
 
 def judge_loss(
@@ -97,6 +100,7 @@ def judge_loss(
         buckets=tuple(_judge_bucket(loss, known[name], target) for name in sorted(known)),
         has_target_reported=has_reported,
         down=tuple(region.name for region in loss.list_down(target)) if target and has_reported else (),
+        trials=facts[target.name].trials if target and has_reported else None,
     )
 
 
@@ -117,7 +121,7 @@ class _Loss:
     def list_doubtful(self, server: Region) -> list[Region]:
         """Returns the other data regions that the server reaches, but that are not known to serve their data."""
         others = (region for region in self.list_live(server) if region != server and not region.witness)
-        return [region for region in others if region.name not in self.facts or self.facts[region.name].outage]
+        return [region for region in others if region.name not in self.facts or self.facts[region.name].is_failing]
 
     def list_down(self, seen_from: Region) -> list[Region]:
         live = self.list_live(seen_from)
@@ -185,6 +189,7 @@ def _judge_bucket(loss: _Loss, bucket: Bucket, target: Region | None) -> BucketV
         *_check_region(loss, server, is_target=server == target),
         *(_check_strong(loss, pact, server) if pact else _check_quorum(loss, bucket.name, settings, server)),
         *_check_rpo_guard(loss, bucket.name, settings, server),
+        *_check_trials(facts.trials, bucket.name, server),
     )
     live_copies = [
         region for region in copies if region in loss.list_live(server) and region not in loss.list_doubtful(server)
@@ -222,6 +227,12 @@ def _check_region(loss: _Loss, server: Region, *, is_target: bool) -> Iterator[F
             yield _find(Outcome.RECOVERABLE, text, f"dwctl region undrain {server.name}")
         else:
             yield _find(Outcome.UNKNOWN, text)
+
+
+def _check_trials(trials: TrialReport | None, bucket: str, server: Region) -> Iterator[Finding]:
+    """Yields what the serving region has failed to do for the bucket, or has not tried."""
+    for problem in trials.list_problems(bucket) if trials else ():
+        yield Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=f"{server.name} {problem}")
 
 
 def _check_quorum(loss: _Loss, bucket: str, settings: Replication, server: Region) -> Iterator[Finding]:
