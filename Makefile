@@ -242,8 +242,8 @@ power-loss: $(READY) ## test real daemons under power loss (ROUNDS, SEED)
 	$(PY) -m tests.power_loss.campaign --rounds $(ROUNDS) --seed $(SEED)
 
 claims: $(READY) ## destroy what real clusters say they can lose (SEEDS, SEED)
-## needs root; COMMIT=hash tests another release
-	$(PY) -m tests.claims.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(COMMIT),--commit $(COMMIT))
+## needs root; KIND=standby draws one kind, COMMIT=hash another release
+	$(PY) -m tests.claims.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(KIND),--kind $(KIND)) $(if $(COMMIT),--commit $(COMMIT))
 
 company: $(READY) ## compare a company's access with a model (SEEDS, SEED)
 ## needs slapd and make ldap; COMMIT=hash tests release 1.4

@@ -100,7 +100,13 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: make setup && sudo make claims SEED=${{ github.run_number }}00
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: servers
+          create-args: --channel conda-forge minio-server vault
+      - run: make setup && sudo env "PATH=$PATH" make claims SEED=${{ github.run_number }}00
+        shell: bash -el {0}
 
   others:
     runs-on: ubuntu-24.04

@@ -1,7 +1,8 @@
 """Destroys what real clusters say that they can lose, and checks every object and a new write: `make claims`.
 
-Every fifth seed draws a federation, and the others one cluster. It needs root, loop devices, e2fsprogs, iproute2 and
-util-linux. Each job has its own mount and network namespaces. The logs of a failed seed are kept.
+Of five seeds, one draws a federation, one a standby with a broken dependency, and the others one cluster. It needs
+root, loop devices, e2fsprogs, iproute2 and util-linux, and a standby also HAProxy, MinIO and Vault. Each job has its
+own mount and network namespaces. The logs of a failed seed are kept.
 """
 
 from __future__ import annotations
@@ -19,20 +20,26 @@ from pathlib import Path
 
 from perf.upgrade.wheels import export_commit
 from tests.ageing.disks import execute
-from tests.claims import cluster, federation
+from tests.claims import cluster, federation, standby
 from tests.support import child_processes
 from tests.support.daemons.forked import forking
 from tests.support.daemons.harness import clock
 
 PROGRAMS = ("ip", "losetup", "mkfs.ext4", "unshare")
-FEDERATION_EVERY = 5
+KINDS = ("federation", "cluster", "cluster", "standby", "cluster")
+"""What the seeds draw, in turn."""
 RESULT = "result.txt"
 HOLDS, FALSE, BROKEN = "holds", "FALSE CLAIM", "NO RESULT"
 
 
-def find_missing():
+def choose_kind(seed, kind=None):
+    return kind or KINDS[seed % len(KINDS)]
+
+
+def find_missing(kinds=KINDS):
     """Returns what this machine lacks for a run."""
-    missing = [name for name in PROGRAMS if not shutil.which(name)]
+    programs = (*PROGRAMS, *(standby.PROGRAMS if "standby" in kinds else ()))
+    missing = [name for name in programs if not shutil.which(name)]
     return missing if os.geteuid() == 0 and Path("/dev/loop-control").exists() else [*missing, "root and loop devices"]
 
 
@@ -41,15 +48,16 @@ def main():
     parser.add_argument("--seeds", type=int, default=60, help="how many seeds to run")
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--only", type=int, nargs="+", help="run just these seeds")
+    parser.add_argument("--kind", choices=sorted(set(KINDS)), help="draw only this kind, from every seed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="how many seeds run at once")
     parser.add_argument("--commit", help="test this commit instead of the working tree")
     parser.add_argument("--job-in", type=Path, help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if missing := find_missing():
+    seeds = options.only or range(options.seed, options.seed + options.seeds)
+    if missing := find_missing({choose_kind(seed, options.kind) for seed in seeds}):
         parser.error(f"this needs {', '.join(missing)}")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the daemons must be ended
-    seeds = options.only or range(options.seed, options.seed + options.seeds)
-    return run_job(options.job_in, seeds) if options.job_in else run_all(options, seeds)
+    return run_job(options.job_in, seeds, options.kind) if options.job_in else run_all(options, seeds)
 
 
 def run_all(options, seeds):
@@ -70,7 +78,8 @@ def run_all(options, seeds):
     if set(results) == {HOLDS}:
         shutil.rmtree(root)
         return 0
-    print(f"The logs are in {root}. Repeat a seed with: python -m {__spec__.name} --only SEED")
+    kind = f" --kind {options.kind}" if options.kind else ""
+    print(f"The logs are in {root}. Repeat a seed with: python -m {__spec__.name}{kind} --only SEED")
     return 1
 
 
@@ -87,7 +96,7 @@ def export_release(commit, root):
         script.chmod(0o755)
 
 
-def run_job(root, seeds):
+def run_job(root, seeds, kind):
     """Runs every seed whose directory no other job has created yet."""
     execute("ip", "link", "set", "lo", "up")
     with forking(first_node=True):
@@ -96,16 +105,17 @@ def run_job(root, seeds):
                 (root / str(seed)).mkdir()
             except FileExistsError:
                 continue
-            run_seed(root, seed)
+            run_seed(root, seed, choose_kind(seed, kind))
     return 0
 
 
-def run_seed(root, seed):
+def run_seed(root, seed, kind):
     directory, began, is_release = root / str(seed), clock.monotonic(), (root / "source").exists()
     with (directory / "account.txt").open("w") as account, redirect_stdout(account):
         try:
-            if seed % FEDERATION_EVERY:
-                faults = cluster.run_seed(seed, directory, root / "source" if is_release else None)
+            if kind != "federation":
+                drawn = cluster if kind == "cluster" else standby
+                faults = drawn.run_seed(seed, directory, root / "source" if is_release else None)
             else:
                 programs = root / "bin" if is_release else Path(sys.executable).parent
                 faults = federation.run_seed(seed, directory, programs)

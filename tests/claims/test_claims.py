@@ -1,4 +1,4 @@
-"""Runs `make claims` in the campaign, and shows that it finds the false claims of release 1.3.0."""
+"""Runs `make claims` in the campaign, and shows that it finds the false claims of earlier releases."""
 
 import subprocess
 import sys
@@ -14,6 +14,8 @@ TWO_NODES = "16"
 """A seed that draws two nodes, and loses one of them."""
 TWO_REGIONS = "25"
 """A seed that draws two regions of one node, and loses one while it has a backlog."""
+STOPPED_TIER = "13"
+"""A seed that draws a standby, and stops its tier."""
 
 pytestmark = [
     pytest.mark.campaign,
@@ -30,7 +32,7 @@ def run_claims(*options):
 def test_cluster_survives_what_it_claims_to_survive(first):
     seeds = range(first, first + SEEDS_PER_TEST)
     if first == 1:
-        seeds = by_form(short=(TWO_NODES, TWO_REGIONS), long=seeds)
+        seeds = by_form(short=(TWO_NODES, TWO_REGIONS, STOPPED_TIER), long=seeds)
     ran = run_claims("--only", *map(str, seeds))
     assert ran.returncode == 0, ran.stdout + ran.stderr
     assert "destroying, because" in ran.stdout
@@ -40,3 +42,8 @@ def test_cluster_survives_what_it_claims_to_survive(first):
 def test_false_claim_of_release_1_3_is_found():
     ran = run_claims("--only", TWO_NODES, "--commit", tagged_commit("1.3.0"))
     assert "1 with false claims" in ran.stdout, ran.stdout + ran.stderr
+
+
+def test_false_claim_of_release_1_4_about_a_standby_is_found():
+    ran = run_claims("--only", STOPPED_TIER, "--commit", tagged_commit("1.4.0"))
+    assert "Remote archive, which stores this data, is unavailable" in ran.stdout, ran.stdout + ran.stderr
