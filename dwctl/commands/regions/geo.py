@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated
 
@@ -10,6 +11,7 @@ import typer
 
 from dwctl.commands.regions import geo_bucket, geo_conflict
 from dwctl.jobs import JobFlags, run_job
+from dwctl.key_lists import print_key_list
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
@@ -80,14 +82,40 @@ def lag(
     bucket: BucketArgument = "",
     key: KeyArgument = "",
     by_shard: Annotated[bool, typer.Option("--by-shard", help="Show each shard of a bucket separately.")] = False,
+    *,
+    list_keys: Annotated[
+        bool, typer.Option("--list", help="Print every change of the bucket that another region has not acknowledged.")
+    ] = False,
+    region: Annotated[str, typer.Option(help="With --list: only this peer region.", show_default=False)] = "",
 ) -> None:
-    """Show replication lag per bucket, or which regions have a key's versions."""
-    if key:
+    """Show replication lag per bucket, or which regions have a key's versions.
+
+    With --list and --json, each change is a JSON line. The list is complete only if the exit code is 0.
+    """
+    if (list_keys and (key or by_shard or not bucket)) or (region and not list_keys):
+        message = "--list needs a bucket and takes no key or --by-shard; --region needs --list"
+        raise InvalidArgument("geo.selection", message, hint="run `dwctl geo lag BUCKET --list`")
+    if list_keys:
+        _print_unreplicated(client, sink, bucket, region)
+    elif key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
         _print_result_page(sink, geo_page.changes_table("other region stores the bucket", changes.changes), changes)
     else:
         backlogs = client.ask(client.geo.GeoLag, client.geo_pb.GeoLagRequest(bucket=bucket, by_shard=by_shard))
         _print_result_page(sink, geo_page.backlogs_table(backlogs), backlogs)
+
+
+def _print_unreplicated(client: Client, sink: Output, bucket: str, region: str) -> None:
+    def read_page(after: str) -> tuple[Iterable[geo_pb2.GeoChange], str]:
+        request = client.geo_pb.ListUnreplicatedRequest(bucket=bucket, region=region, after=after)
+        page = client.ask(client.geo.ListUnreplicated, request)
+        return page.changes, page.next_after
+
+    def describe(change: geo_pb2.GeoChange) -> str:
+        return f"{change.region}  {change.kind:<8}  {change.state:<9}  {change.version}  {change.key}"
+
+    if not print_key_list(sink, read_page, describe):
+        sink.note(f"every change of {bucket} has been acknowledged")
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")

@@ -198,6 +198,7 @@ BUILT_IN_SERVICES = (
             "GeoStatus": READ,
             "GeoLag": READ,
             "KeyLag": Access(roles=CONTENTS, effect=Effect.LIST),
+            "ListUnreplicated": Access(roles=CONTENTS, effect=Effect.LIST),
             "ListDeadLetters": Access(roles=CONTENTS, effect=Effect.LIST),
             "RetryDeadLetters": OPERATE,
             "VerifyRegions": Access(roles=CONTENTS, effect=Effect.LIST),

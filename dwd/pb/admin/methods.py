@@ -937,6 +937,10 @@ class AdminMethods(ABC):
         "Returns a page of the keys in an undo's plan, in order. Errors: InvalidArgument, NotFound, SafetyRefused.\n\narguments: The job's other arguments. Give `since` as an instant, so that pages agree.\n\nafter: The previous page's `next_after`."
         return self._call('undo', 'Undo', 'ListUndoKeys', {'bucket': bucket, 'prefix': prefix, 'arguments': arguments, 'after': after}, changing=False)
 
+    def list_unreplicated(self, *, bucket: str | None = None, region: str | None = None, after: str | None = None) -> geo_pb2.ListUnreplicatedReply:
+        "Returns a page of the changes of a bucket that other regions have not acknowledged, dead letters included. Under a compliance framework, only admins may call it. Errors: Conflict, InvalidArgument, Unavailable, VersionRefused.\n\nregion: The destination region. Empty means all that store the bucket.\n\nafter: The previous page's `next_after`."
+        return self._call('geo', 'Geo', 'ListUnreplicated', {'bucket': bucket, 'region': region, 'after': after}, changing=False)
+
     def list_upgrades(self) -> upgrades_pb2.ListUpgradesReply:
         'Calls Upgrades/ListUpgrades.'
         return self._call('upgrades', 'Upgrades', 'ListUpgrades', {}, changing=False)

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
 
+from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
@@ -116,10 +117,8 @@ async def _read_bucket_backlogs(
     peers = _get_filters_by_peer(meta, federation, row, share)
     by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()
-    if share is not None and (share.created, share.identity) == (row.created, meta.view.shared_bucket_id(row.name)):
-        following = (
-            set() if share.adopting else {feed.region for feed in share.feeds if feed.filters == peers.get(feed.region)}
-        )
+    if share is not None and _is_share_of(meta, row, share):
+        following = _list_following(share, peers)
         by_region = {backlog.region: backlog for backlog in await count(share)}
     if unknown := set(peers) - following:
         for usage in (await meta.read_group(group, GetUsage(bucket=row.name), deadline=deadline)).buckets:
@@ -128,6 +127,36 @@ async def _read_bucket_backlogs(
                     bucket=row.name, region=region, operations=usage.objects, bytes=usage.bytes, oldest=row.created
                 )
     return [by_region[region] for region in peers if region in by_region]
+
+
+async def has_complete_feed(
+    meta: MetaClient, group: GroupId, bucket: str, region: RegionId, *, deadline: float
+) -> bool:
+    """Returns whether the shard tracks every change of the bucket that the region lacks.
+
+    It returns False only if the shard has no objects of the bucket, and otherwise raises Unavailable.
+    """
+    federation, row = meta.view.federation(), meta.view.bucket(bucket)
+    share = (await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)).get(bucket)
+    if federation is not None and row is not None and share is not None and _is_share_of(meta, row, share):
+        following = _list_following(share, _get_filters_by_peer(meta, federation, row, share))
+        if region in following:
+            return True
+    usages = (await meta.read_group(group, GetUsage(bucket=bucket), deadline=deadline)).buckets
+    if share is not None or any(usage.objects for usage in usages):
+        message = f"bucket {bucket} is still being prepared for replication, so any of its objects may be lacking"
+        raise Unavailable("geo.not_shared", message, hint="try again soon")
+    return False
+
+
+def _is_share_of(meta: MetaClient, row: BucketRow, share: Share) -> bool:
+    return (share.created, share.identity) == (row.created, meta.view.shared_bucket_id(row.name))
+
+
+def _list_following(share: Share, filters_by_peer: Mapping[RegionId, str]) -> set[RegionId]:
+    """Returns the regions whose feed has every version that they are to receive."""
+    feeds = () if share.adopting else share.feeds
+    return {feed.region for feed in feeds if feed.filters == filters_by_peer.get(feed.region)}
 
 
 async def _count_feeds(

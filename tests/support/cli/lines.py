@@ -131,6 +131,7 @@ INSTEAD = (
     Line("geo conflict replay photos 2026/03/cat.jpg"),
     Line("geo lag photos 2026/cat.jpg"),
     Line("geo lag --by-shard"),
+    Line("geo lag photos --list", {"ListUnreplicatedReply.next_after": ""}),
     Line("geo sync"),
     Line("keyring vault payroll https://vault.example.com:8200 --key transit/dwd --secret-file file"),
     Line("layout show", {"LayoutView.epochs": range(2)}),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
@@ -14,11 +15,15 @@ import pytest
 
 from dwctl.commands.regions import geo as verbs
 from dwd.api.admin.rpc.geo import GeoServicer
+from dwd.base.errors import Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
+from dwd.base.settings.frameworks import ENABLED
 from dwd.base.units import DAY_MS
-from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota, SetSetting
+from dwd.meta.core.control.rows import Role
 from dwd.meta.core.shard.replication import anti_entropy as survey
+from dwd.meta.core.shard.replication.queries import SurveyPending
 from dwd.net.rpc.guard import bind_caller
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
@@ -47,8 +52,9 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 def geo(dwctl: Callable[..., Any], node: Any, monkeypatch: pytest.MonkeyPatch) -> Geo:
     monkeypatch.setattr(verbs, "WAIT_SECONDS_MIN", 0.02)
 
-    async def run(site: Site, *arguments: str) -> Any:
+    async def run(site: Site, *arguments: str, role: Role = Role.OPERATOR) -> Any:
         context: Any = SimpleNamespace(meta=site.meta, regions=site.parts, clock=CLOCK, deadline=lambda *_: soon())
+        context.role_of = lambda _: role
         servicer, loop = GeoServicer(context), asyncio.get_running_loop()
         node.ask = lambda method, request, **_: asyncio.run_coroutine_threadsafe(
             getattr(servicer, method)(request, None), loop
@@ -229,3 +235,68 @@ async def test_bytes_wait_for_tokens_until_the_limit_is_lifted(
         assert (asked[0], await us.get(str(size))) == (min(size, BLOCK_BYTES), None)
         await geo(eu, "bandwidth", "us", "unlimited")
         await world.converge()
+
+
+def listed(ran: Any) -> list[tuple[str, str, str, str]]:
+    changes = map(json.loads, ran.out.splitlines())
+    return sorted((change["key"], change["kind"], change["state"], change["region"]) for change in changes)
+
+
+async def test_list_names_exactly_the_keys_that_differ(world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(survey, "PAGE_ROWS", 2)
+    eu, us = world.sites
+    for key in ("same", "overwritten", "deleted"):
+        await eu.put(key, b"1")
+    await us.put("theirs", b"1")
+    await world.converge()
+    in_sync = await geo(eu, "lag", BUCKET, "--list", "--json")
+    assert (in_sync.code, in_sync.out) == (0, "")
+    await us.meta.control(SetQuota(holder=Holder.BUCKET, name=BUCKET, quota=Quota(bytes=50)), deadline=soon())
+    refused = [f"large{number}" for number in range(3)]
+    for key in refused:
+        await eu.put(key, bytes(100))
+    await until(lambda: len(eu.rows("SELECT 1 FROM debts WHERE parked")) == len(refused))
+    world.wires.cut("eu", "us")
+    for key in ("new\n", "overwritten", "overwritten"):
+        await eu.put(key, b"2")
+    await eu.delete("deleted")
+
+    changes = listed(await geo(eu, "lag", BUCKET, "--list", "--json"))
+    assert changes == [
+        ("deleted", "deletion", "under way", "us"),
+        *((key, "write", "refused", "us") for key in refused),
+        ("new\n", "write", "under way", "us"),
+        ("overwritten", "write", "under way", "us"),
+    ]
+    keys = sorted(("same", "theirs", "overwritten", "deleted", "new\n", *refused))
+    assert [key for key in keys if await eu.get(key) != await us.get(key)] == [change[0] for change in changes]
+
+
+async def test_list_fails_if_a_shard_cannot_be_read(world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, _ = world.sites
+    read_group = eu.meta.read_group
+
+    async def read(group: Any, query: Any, **options: Any) -> Any:
+        if isinstance(query, SurveyPending) and query.position:
+            raise Unavailable("raft.no_leader", "the shard has no leader")
+        return await read_group(group, query, **options)
+
+    monkeypatch.setattr(eu.meta, "read_group", read)
+    ran = await geo(eu, "lag", BUCKET, "--list")
+    assert ran.code
+    assert "no leader" in ran.err
+
+
+async def test_only_admins_list_keys_under_a_compliance_framework(world: World, geo: Geo) -> None:
+    eu, _ = world.sites
+    switch = next(iter(ENABLED.values()))
+    await eu.meta.control(SetSetting(name=switch.name, value=switch.kind.store(True)), deadline=soon())
+    assert "compliance framework" in (await geo(eu, "lag", BUCKET, "--list")).err
+    assert not (await geo(eu, "lag", BUCKET, "--list", role=Role.ADMIN)).code
+
+
+@pytest.mark.parametrize(
+    "words", [("--list",), (BUCKET, "key", "--list"), (BUCKET, "--region", "us"), ("none", "--list")]
+)
+async def test_list_refuses_a_selection_that_it_cannot_answer(world: World, geo: Geo, words: tuple[str, ...]) -> None:
+    assert (await geo(world.sites[0], "lag", *words)).code

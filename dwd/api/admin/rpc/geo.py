@@ -6,6 +6,7 @@ dead letters, which are changes that another region has refused.
 
 from __future__ import annotations
 
+import base64
 import re
 from collections.abc import Sequence
 from enum import StrEnum
@@ -13,14 +14,19 @@ from enum import StrEnum
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
+from dwd.api.plugins.access import ADMINS, make_role_error
 from dwd.base.crdt.clock import SKEW_MS_MAX
-from dwd.base.errors import DwError, InvalidArgument, NotFound
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_ms
+from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.settings.declaration import Stored
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.settings.keys import Scope
 from dwd.base.units import format_bytes
 from dwd.base.versions import is_hidden_version
+from dwd.meta.codec import encode_value
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, SurveyFailures, SurveyKey
 from dwd.meta.core.shard.replication.rows import Backlog
@@ -33,6 +39,7 @@ from dwd.regions.replication import dead_letters
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.comparison import BucketDiff, Cause
 from dwd.regions.replication.lag import lag_of, read_backlogs, read_shard_backlogs
+from dwd.regions.replication.pending import ListPosition, read_pending_page
 from dwd.regions.replication.schedule import BANDWIDTH, parse_schedule, rate_at
 from dwd.runtime.concurrency import map_concurrent
 
@@ -52,6 +59,14 @@ class LinkState(StrEnum):
     REFUSED = "refused"
     UNREACHABLE = "unreachable"
     PAUSED = "paused"
+
+
+@frozen
+class _ListToken:
+    """Where a list of unreplicated changes continues."""
+
+    region: int
+    position: ListPosition | None = None
 
 
 class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
@@ -107,6 +122,33 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             )
             reply.more |= page.more or len(shown) < len(page.sightings)
         return reply
+
+    async def ListUnreplicated(self, request: pb.ListUnreplicatedRequest, context: Context) -> pb.ListUnreplicatedReply:
+        meta, bucket = self._context.meta, request.bucket
+        if not bucket:
+            raise InvalidArgument("geo.selection", "a bucket is required", hint="`dwctl geo lag` shows those that lag")
+        _, peers = await select_peer_regions(self._context, bucket, request.region)
+        role = self._context.role_of(peer_of(context))
+        if role not in ADMINS and enabled_frameworks(meta.view.topology(), bucket):
+            raise make_role_error(role, "is not allowed to list keys under a compliance framework", ADMINS)
+        if not (holders := list(filter(meta.view.replication(bucket).is_stored_in, peers))):
+            message = f"bucket {bucket} is not replicated to {request.region or 'any other region'}"
+            raise InvalidArgument("geo.no_peer", message, hint=f"see `dwctl geo bucket {bucket}`")
+        token = _parse_list_token(request.after) if request.after else _ListToken(region=holders[0].number)
+        if (region := next((holder for holder in holders if holder.number == token.region), None)) is None:
+            raise Conflict(
+                "geo.regions_changed", f"the regions of {bucket} have changed", hint="list the changes again"
+            )
+        changes, position = await read_pending_page(
+            meta, bucket, region.number, token.position, deadline=self._context.deadline()
+        )
+        later = next(
+            (_format_list_token(holder.number, None) for holder in holders if holder.number > region.number), ""
+        )
+        return pb.ListUnreplicatedReply(
+            changes=(self._describe_change(bucket, region, each, _STATES[each.delivery]) for each in changes),
+            next_after=later if position is None else _format_list_token(region.number, position),
+        )
 
     async def ListDeadLetters(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
         meta, deadline = self._context.meta, self._context.deadline()
@@ -264,6 +306,20 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         schedule = layer.value if layer.key else ""
         rate = rate_at(parse_schedule(schedule), self._context.clock.unix_ms())
         return pb.BandwidthLimit(region=region.name, schedule=schedule, bytes_per_second=rate)
+
+
+def _format_list_token(region: int, position: ListPosition | None) -> str:
+    return base64.urlsafe_b64encode(to_json(_ListToken(region=region, position=position))).decode()
+
+
+def _parse_list_token(text: str) -> _ListToken:
+    try:
+        token = from_json(_ListToken, base64.urlsafe_b64decode(text))
+        if token.position and token.position.within:
+            encode_value(token.position.within)  # it rejects numbers that are out of range
+    except (ValueError, DwError) as error:
+        raise InvalidArgument("geo.selection", "`after` is not a value from an earlier response") from error
+    return token
 
 
 async def select_peer_regions(

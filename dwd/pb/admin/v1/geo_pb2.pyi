@@ -297,6 +297,59 @@ class GeoChanges(_message.Message):
 Global___GeoChanges: _TypeAlias = GeoChanges  # noqa: Y015
 
 @_typing.final
+class ListUnreplicatedRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    region: _builtins.str
+    """The destination region. Empty means all that store the bucket."""
+    after: _builtins.str
+    """The previous page's `next_after`."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        region: _builtins.str = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "region", b"region"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListUnreplicatedRequest: _TypeAlias = ListUnreplicatedRequest  # noqa: Y015
+
+@_typing.final
+class ListUnreplicatedReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHANGES_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    next_after: _builtins.str
+    """Empty after the last page."""
+    @_builtins.property
+    def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___GeoChange]:
+        """It may be empty although more pages follow."""
+
+    def __init__(
+        self,
+        *,
+        changes: _abc.Iterable[Global___GeoChange] | None = ...,
+        next_after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "next_after", b"next_after"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListUnreplicatedReply: _TypeAlias = ListUnreplicatedReply  # noqa: Y015
+
+@_typing.final
 class RetryDeadLettersRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -51,6 +51,11 @@ class GeoStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_geo__pb2.GeoSelection.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_geo__pb2.GeoChanges.FromString,
                 _registered_method=True)
+        self.ListUnreplicated = channel.unary_unary(
+                '/dwd.admin.v1.Geo/ListUnreplicated',
+                request_serializer=dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedReply.FromString,
+                _registered_method=True)
         self.ListDeadLetters = channel.unary_unary(
                 '/dwd.admin.v1.Geo/ListDeadLetters',
                 request_serializer=dwd_dot_admin_dot_v1_dot_geo__pb2.GeoSelection.SerializeToString,
@@ -105,6 +110,14 @@ class GeoServicer:
 
     def KeyLag(self, request, context):
         """Returns which regions have the versions of one key.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListUnreplicated(self, request, context):
+        """Returns a page of the changes of a bucket that other regions have not acknowledged, dead letters included. Under a
+        compliance framework, only admins may call it. Errors: Conflict, InvalidArgument, Unavailable, VersionRefused.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -169,6 +182,11 @@ def add_GeoServicer_to_server(servicer, server):
                     servicer.KeyLag,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_geo__pb2.GeoSelection.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_geo__pb2.GeoChanges.SerializeToString,
+            ),
+            'ListUnreplicated': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListUnreplicated,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedReply.SerializeToString,
             ),
             'ListDeadLetters': grpc.unary_unary_rpc_method_handler(
                     servicer.ListDeadLetters,
@@ -284,6 +302,33 @@ class Geo:
             '/dwd.admin.v1.Geo/KeyLag',
             dwd_dot_admin_dot_v1_dot_geo__pb2.GeoSelection.SerializeToString,
             dwd_dot_admin_dot_v1_dot_geo__pb2.GeoChanges.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListUnreplicated(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Geo/ListUnreplicated',
+            dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_geo__pb2.ListUnreplicatedReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,10 @@ class GeoStub:
     """
     KeyLag: _grpc.UnaryUnaryMultiCallable[_geo_pb2.GeoSelection, _geo_pb2.GeoChanges]
     """Returns which regions have the versions of one key."""
+    ListUnreplicated: _grpc.UnaryUnaryMultiCallable[_geo_pb2.ListUnreplicatedRequest, _geo_pb2.ListUnreplicatedReply]
+    """Returns a page of the changes of a bucket that other regions have not acknowledged, dead letters included. Under a
+    compliance framework, only admins may call it. Errors: Conflict, InvalidArgument, Unavailable, VersionRefused.
+    """
     ListDeadLetters: _grpc.UnaryUnaryMultiCallable[_geo_pb2.GeoSelection, _geo_pb2.GeoChanges]
     """Lists the changes that a region has rejected."""
     RetryDeadLetters: _grpc.UnaryUnaryMultiCallable[_geo_pb2.RetryDeadLettersRequest, _geo_pb2.RetryDeadLettersReply]
@@ -71,6 +75,10 @@ class GeoAsyncStub(GeoStub):
     """
     KeyLag: _aio.UnaryUnaryMultiCallable[_geo_pb2.GeoSelection, _geo_pb2.GeoChanges]  # type: ignore[assignment]
     """Returns which regions have the versions of one key."""
+    ListUnreplicated: _aio.UnaryUnaryMultiCallable[_geo_pb2.ListUnreplicatedRequest, _geo_pb2.ListUnreplicatedReply]  # type: ignore[assignment]
+    """Returns a page of the changes of a bucket that other regions have not acknowledged, dead letters included. Under a
+    compliance framework, only admins may call it. Errors: Conflict, InvalidArgument, Unavailable, VersionRefused.
+    """
     ListDeadLetters: _aio.UnaryUnaryMultiCallable[_geo_pb2.GeoSelection, _geo_pb2.GeoChanges]  # type: ignore[assignment]
     """Lists the changes that a region has rejected."""
     RetryDeadLetters: _aio.UnaryUnaryMultiCallable[_geo_pb2.RetryDeadLettersRequest, _geo_pb2.RetryDeadLettersReply]  # type: ignore[assignment]
@@ -114,6 +122,16 @@ class GeoServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_geo_pb2.GeoChanges, _abc.Awaitable[_geo_pb2.GeoChanges]]:
         """Returns which regions have the versions of one key."""
+
+    @_abc_1.abstractmethod
+    def ListUnreplicated(
+        self,
+        request: _geo_pb2.ListUnreplicatedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_geo_pb2.ListUnreplicatedReply, _abc.Awaitable[_geo_pb2.ListUnreplicatedReply]]:
+        """Returns a page of the changes of a bucket that other regions have not acknowledged, dead letters included. Under a
+        compliance framework, only admins may call it. Errors: Conflict, InvalidArgument, Unavailable, VersionRefused.
+        """
 
     @_abc_1.abstractmethod
     def ListDeadLetters(

@@ -6,6 +6,7 @@ The queries read the bucket's Merkle tree, and whether each object version has b
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.crdt.merkle import DIGEST_BYTES, FANOUT, MODULUS, leaf_of
@@ -13,13 +14,16 @@ from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication import entries, filters
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
 from dwd.meta.core.shard.replication.queries import (
+    CountPosition,
     Delivery,
+    PendingPage,
     Sighting,
     SightingsAnswer,
     SumTree,
     SurveyFailures,
     SurveyKey,
     SurveyLeaves,
+    SurveyPending,
     SurveyQuery,
     TreeAnswer,
     TreeNode,
@@ -41,6 +45,7 @@ LEFT JOIN feeds AS f ON f.bucket = ?1 AND f.region = ?2
 LEFT JOIN debts AS d ON d.bucket = ?1 AND d.key = e.key AND d.slot = e.slot AND d.region = ?2
 WHERE e.bucket = ?1 AND e.leaf = ?3
 """
+_IS_QUEUED = "SELECT 1 FROM debts WHERE bucket = ? AND key = ? AND slot = ? AND region = ?"
 
 
 def run_query(reader: Reader, query: SurveyQuery) -> object:
@@ -66,6 +71,8 @@ def run_query(reader: Reader, query: SurveyQuery) -> object:
             )
         case SurveyFailures():
             return _build_page(reader, query, _read_failed_deliveries(reader, query))
+        case SurveyPending():
+            return _list_pending(reader, query)
         case _:
             assert_never(query)
 
@@ -123,6 +130,41 @@ def _read_failed_deliveries(reader: Reader, query: SurveyFailures) -> list[Row]:
     statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
     rows = (reader.row(statement, (query.bucket, query.region, leaf_of(key), key, name)) for key, name in list(debts))
     return [row for row in rows if row is not None]
+
+
+def _list_pending(reader: Reader, query: SurveyPending) -> PendingPage:
+    """Reads one page. The queue comes first, because an entry that changes meanwhile moves to the end of the feed."""
+    bucket, region = query.bucket, query.region
+    if (feed := reader.row("SELECT cursor FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))) is None:
+        raise entries.make_not_replicated_error(bucket)
+    position = query.position or CountPosition(cursor=feed[0], changed=feed[0])
+    following: CountPosition | None
+    if position.is_queue_counted:
+        statement = "SELECT key, slot, changed FROM entries WHERE bucket = ? AND changed > ? ORDER BY changed LIMIT ?"
+        rows = list(reader.rows(statement, (bucket, position.changed, PAGE_ROWS)))
+        following = replace(position, changed=rows[-1][2]) if len(rows) == PAGE_ROWS else None
+    else:
+        statement = (
+            "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) AND +region = ?"
+            " ORDER BY key, slot LIMIT ?"
+        )
+        rows = list(reader.rows(statement, (bucket, *leaf_sort_key(position.queued)[1:], region, PAGE_ROWS)))
+        last = Slot(key=rows[-1][0].decode(), name=rows[-1][1]) if len(rows) == PAGE_ROWS else None
+        following = replace(position, queued=last, is_queue_counted=last is None)
+    rules, _ = filters.read_feed_filters(reader, bucket, region)
+    statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
+    pending = []
+    for key, name, *_ in rows:
+        if (row := reader.row(statement, (bucket, region, leaf_of(key), key, name))) is None:
+            continue
+        entry = _decode_entry_status(reader, bucket, rules, row)
+        is_in_feed = entry.changed > position.cursor
+        if entry.delivery is Delivery.ACKNOWLEDGED or is_in_feed != position.is_queue_counted:
+            continue
+        if is_in_feed and entry.since <= position.cursor and not reader.row(_IS_QUEUED, (bucket, key, name, region)):
+            entry = replace(entry, since=entry.changed)  # only another region lacks the earlier change
+        pending.append(entry)
+    return PendingPage(sightings=tuple(pending), position=following)
 
 
 def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:

@@ -361,7 +361,27 @@ class SurveyFailures(ShardQuery[SightingsAnswer]):
     after: Slot | None = None
 
 
-SurveyQuery = SumTree | SurveyLeaves | SurveyKey | SurveyFailures
+@frozen
+class PendingPage:
+    """Entries that a region has not acknowledged. It may be empty. `position` is None after the last page."""
+
+    sightings: tuple[Sighting, ...]
+    position: CountPosition | None = None
+
+
+@frozen
+class SurveyPending(ShardQuery[PendingPage]):
+    """Asks for the next page of the entries that `region` has not acknowledged: its retry queue, and then its feed.
+
+    An entry that changes during the listing may appear twice. Fails with Unavailable geo.not_shared without a feed.
+    """
+
+    bucket: str
+    region: RegionId
+    position: CountPosition | None = None
+
+
+SurveyQuery = SumTree | SurveyLeaves | SurveyKey | SurveyFailures | SurveyPending
 
 
 # The unions of all the above.
