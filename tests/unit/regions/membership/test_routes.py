@@ -16,9 +16,23 @@ from dwd.base.replication import Consistency, Replication
 from dwd.cluster.survival.core.verdict import Outcome, Verdict
 from dwd.cluster.survival.endpoint_loss import judge_endpoint_loss, warn_of_endpoint_loss
 from dwd.cluster.survival.rpc.verdicts import encode_verdict
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import Liveness, NodeStanding
-from dwd.meta.region_routes import INBOUND, LISTENERS, UNIDENTIFIED, InboundRoutes, Listener, OutboundRoutes, Route
-from dwd.regions.membership.route_finder import _select_dialable, update_routes
+from dwd.meta.region_routes import (
+    INBOUND,
+    LISTENERS,
+    UNIDENTIFIED,
+    InboundRoutes,
+    Listener,
+    OutboundRoutes,
+    Route,
+    read_inbound_routes,
+)
+from dwd.regions.membership.route_finder import RouteFinder, _select_dialable, update_routes
+from dwd.regions.settings import FALLBACK_ENDPOINTS
+from dwd.runtime.config.values import Address
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import federation
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 ADDRESSES = {node: f"10.0.0.{node}:7410" for node in (N1, N2, N3)}
@@ -116,3 +130,41 @@ def test_outcome_is_unknown_if_the_endpoint_may_lead_to_the_lost_node() -> None:
 def test_remedy_names_region_proxies_where_they_replace_the_endpoints() -> None:
     (finding,) = judge_endpoint_loss(build_view(ADDRESSES, TUNNEL, is_proxied=True), {N1})
     assert ["region_proxies" in command for command in finding.commands] == [True]
+
+
+class ScriptedDialer:
+    """Links between regions in memory, on which only the addresses in `nodes` answer."""
+
+    def __init__(self, links, nodes, proxies=()) -> None:
+        self.ask, self.serve, self.nodes, self.proxies = links.ask, links.serve, nodes, proxies
+
+    def list_configured_addresses(self, region):
+        return self.proxies or region.endpoints
+
+    async def identify_node(self, _region, address, _seconds):
+        return self.nodes.get(address)
+
+
+@pytest.mark.slow
+async def test_fallback_is_learned_stored_reported_and_can_be_turned_off(tmp_path) -> None:
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        node = eu.meta.view.topology().nodes[0].node
+        answering = {"eu:7410": NodeId(node + 1), ADDRESSES[N2]: node}
+
+        def start(site, **options):
+            dialer = ScriptedDialer(world.wires.ends[site.region.name], answering, **options)
+            return RouteFinder(node=site.meta.view.topology().nodes[0].node, meta=site.meta, links=dialer, clock=CLOCK)
+
+        in_eu, in_us = start(eu), start(us)
+        in_eu.listener = Address(host="10.0.0.2", port=7410)
+        await in_eu.work()
+        await in_us.work()
+        assert {route.address for route in read_inbound_routes(eu.meta.view, us.region.number).routes} == set(answering)
+        assert start(us).list_fallbacks(eu.region) == [ADDRESSES[N2]]
+        assert not start(us, proxies=["proxy:1"]).list_fallbacks(eu.region)
+
+        await eu.meta.control(SetSetting(name=FALLBACK_ENDPOINTS.name, value="off"), deadline=soon())
+        await in_us.work()
+        assert not in_us.list_fallbacks(eu.region)
+        assert [route.address for route in read_inbound_routes(eu.meta.view, us.region.number).routes] == ["eu:7410"]
