@@ -44,13 +44,26 @@ class Risk:
     rpo_ms: int = 0
     """The time span of the unreplicated writes.
 
-    It runs from the oldest write until the region was lost, or until the region accepted the last write.
+    If it is exact, it runs from the oldest write to the newest. Otherwise it may run until the region was lost.
     """
     is_measured: bool = False
     """Whether the region counted these writes after it recovered.
 
-    If not, the figures are a lower bound from the region's last report.
+    If not, the figures are an estimate from the region's last report, and may be too high or too low.
     """
+    is_exact: bool = False
+    """Whether the count was checked against what the target had received. If not, a count is an upper bound."""
+    oldest_unix_ms: int = 0
+    """When the oldest of the writes was made, if the figures are exact and there is one."""
+
+
+class LossBasis(StrEnum):
+    """How far the figures of a `Risk` can be trusted."""
+
+    UNKNOWN = "unknown"
+    ESTIMATE = "estimate"
+    UPPER_BOUND = "upper bound"
+    EXACT = "exact"
 
 
 @frozen
@@ -80,9 +93,17 @@ class Failover:
 
     @property
     def is_risk_known(self) -> bool:
-        """Whether `risk` is exact, and not just a lower bound."""
+        """Whether `risk` was counted, and is not just an estimate."""
         planned = self.manner not in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
         return self.risk is not None and (planned or self.risk.is_measured)
+
+    @property
+    def loss_basis(self) -> LossBasis:
+        if self.risk is None:
+            return LossBasis.UNKNOWN
+        if not self.is_risk_known:
+            return LossBasis.ESTIMATE
+        return LossBasis.UPPER_BOUND if self.risk.operations and not self.risk.is_exact else LossBasis.EXACT
 
 
 class Partition(StrEnum):

@@ -38,6 +38,7 @@ from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.isolation import Isolation, get_isolation_policy
 from dwd.regions.failover.lag_limit import list_older_regions, serve_active_version
+from dwd.regions.failover.loss_counter import LossCounter
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
@@ -56,6 +57,7 @@ from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.lag_watch import LagWatch
 from dwd.regions.replication.left_copies import is_drop_pending
 from dwd.regions.replication.levels import Levels
+from dwd.regions.replication.object_replicator import require_counted
 from dwd.regions.replication.read_through_client import ReadThroughClient
 from dwd.regions.replication.read_through_server import ReadThroughServer
 from dwd.regions.replication.receiver import Receiver
@@ -126,7 +128,8 @@ class NodeRegions:
         anti_entropy = AntiEntropy(meta=meta, links=purged, clock=clock, silences=gossip.silences)
         prober = RegionProber(meta=meta, links=links, lag=lag, anti_entropy=anti_entropy, clock=clock)
         wake, is_paused = partial(workers.wake, Sender.name), partial(_is_paused, workers, Sender.name)
-        sender = Sender(context=objects, links=purged, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
+        counted = replace(purged, links=GuardedLinks(links, partial(require_counted, meta.view), clock))
+        sender = Sender(context=objects, links=counted, throttle=throttle, tasks=tasks, wake=wake, is_paused=is_paused)
         switch, self._reconciler, self._votes = serve_strong_buckets(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
@@ -193,6 +196,7 @@ class NodeRegions:
         CopyCheck(objects).serve(current)
         serve_anchor_requests(links, meta, clock)
         serve_active_version(meta, links)
+        self._loss_counter = LossCounter(meta=meta, links=links, clock=clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
 
@@ -317,7 +321,7 @@ class NodeRegions:
             context.gossip,
             context.failover.gate,
             context.failover.prober,
-            AutoFailover(context.failover),
+            AutoFailover(context.failover, self._loss_counter),
             context.accounts,
             self._resolver,
             self._account_receiver,

@@ -6,7 +6,12 @@ once replication has caught up in both directions.
 
 from __future__ import annotations
 
-from dwd.base.failovers import Failover, FailoverKind
+import asyncio
+
+import structlog
+
+from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.failovers import Failover, FailoverKind, Risk
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
@@ -14,12 +19,18 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.job_spec import describe_loss
+from dwd.regions.failover.loss_counter import LossCounter
 from dwd.regions.failover.waivers import is_waived
+from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.object_replicator import SENT_UNCOUNTED
 from dwd.runtime.worker import Progress
 
+EXACT_COUNT_SECONDS = 20.0
+"""How long a fenced region tries to count its loss exactly. It sends none of its changes meanwhile."""
 _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
+_log = structlog.get_logger("dwd.failover")
 
 
 class AutoFailover:
@@ -31,8 +42,8 @@ class AutoFailover:
     name = "failover.warden"
     idle_seconds = 1.0
 
-    def __init__(self, parts: FailoverContext) -> None:
-        self._parts = parts
+    def __init__(self, parts: FailoverContext, counter: LossCounter | None = None) -> None:
+        self._parts, self._counter = parts, counter
         self._epoch = 0
         self._marks: dict[tuple[RegionId, RegionId], int] = {}
         """For each (source, target) pair of regions, the timestamp up to which all changes must be replicated.
@@ -69,15 +80,44 @@ class AutoFailover:
         await self._parts.meta.control(event, deadline=self._parts.soon())
 
     async def _record_measured_rpo(self, federation: Federation) -> None:
-        """Replaces the failover's estimated RPO with a measured RPO, unless replication has already resumed."""
+        """Replaces the failover's estimated loss with a count, unless replication has already resumed.
+
+        If the count cannot be checked with the target in time, the backlog is recorded as an upper bound.
+        """
         parts, config = self._parts, federation.charter
         if (record := federation.find_unassessed_failover()) is None:
             return
         target = config.region_by_number(record.target)
         status = await parts.gate.fetch_status(config, federation.own, target, without_accounts=True)
         risk = transitions.measure_data_loss(record, status.arrears, parts.clock.unix_ms())
-        if (await parts.meta.read(GetTopology(), deadline=parts.soon())).setting(SENT_UNCOUNTED) != record.name:
-            await parts.change_config(lambda newest: transitions.record_data_loss(newest, record.name, risk))
+        if await self._has_resumed_sending(record):
+            return
+        exact = await self._count_exactly(federation, record) if risk.operations else None
+        if exact is not None and not await self._has_resumed_sending(record):
+            risk = exact
+        await parts.change_config(lambda newest: transitions.record_data_loss(newest, record.name, risk))
+        text = f"Failover {record.name} left behind in {federation.own.name}: {describe_loss(risk)}"
+        await parts.meta.control(RecordEvent(kind="region.loss_counted", text=text), deadline=parts.soon())
+
+    async def _has_resumed_sending(self, record: Failover) -> bool:
+        topology = await self._parts.meta.read(GetTopology(), deadline=self._parts.soon())
+        return topology.setting(SENT_UNCOUNTED) == record.name
+
+    async def _count_exactly(self, federation: Federation, record: Failover) -> Risk | None:
+        try:
+            async with asyncio.timeout(EXACT_COUNT_SECONDS):
+                while self._counter is not None:
+                    try:
+                        return await self._counter.count(federation, record)
+                    except DwError as error:
+                        if not error.retryable or error.code == UNKNOWN_METHOD:
+                            raise
+                    await asyncio.sleep(self.idle_seconds)
+        except InvariantViolation:
+            raise
+        except (DwError, TimeoutError) as error:
+            _log.warning("could not count the loss of a failover exactly", failover=record.name, error=repr(error))
+        return None
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
         """Reopens this fenced region once the replication backlogs are empty and its Merkle trees match the others'.

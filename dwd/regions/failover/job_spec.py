@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 
 from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.failovers import Failover, FailoverKind, Partition
+from dwd.base.failovers import Failover, FailoverKind, Partition, Risk
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
-from dwd.base.units import counted, format_bytes, join_first_few
+from dwd.base.units import counted, format_bytes, format_duration, join_first_few
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.regions.failover.context import FailoverContext
@@ -108,6 +108,12 @@ def warn_of_unserved_buckets(
 def successors_of(charter: FederationConfig, region: Region) -> list[Region]:
     """Returns the regions that must receive all of `region`'s data before it leaves."""
     return [peer for peer in charter.rank_failover_targets(region) if peer.state is RegionState.ACTIVE]
+
+
+def describe_loss(risk: Risk) -> str:
+    """Returns the figures of a loss that its source has counted."""
+    bound = "at most " if risk.operations and not risk.is_exact else ""
+    return f"{bound}{format_changes(risk.operations, risk.bytes)}; RPO {bound}{format_duration(risk.rpo_ms / 1000)}"
 
 
 def describe_unreplicated(found: RegionStanding) -> str:

@@ -137,9 +137,12 @@ def _describe_risk(risk: Risk | None, reported: Arrears | None = None) -> str:
         return "at risk: not known yet, because the region has not reported its lag"
     amount, rpo = job_spec.format_changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
     if risk.is_measured:
-        return f"at risk: {amount}; RPO {rpo}"
+        return f"at risk: {job_spec.describe_loss(risk)}"
     if not risk.operations:
         return "at risk: not known yet; the region's last report showed no unreplicated changes, but there may be some"
     if reported is not None and reported.is_estimate:
         return f"at risk: at most {amount} of the last {rpo} as last reported, and any later writes"
-    return f"at risk: at least {amount}; RPO at least {rpo} (exact figures not known yet)"
+    return (
+        f"at risk: an estimated {amount}; RPO about {rpo} (from its last report; `dwctl failover history` has the "
+        "exact figures once it is back)"
+    )

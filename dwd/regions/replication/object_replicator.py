@@ -351,8 +351,7 @@ class ObjectReplicator:
 
         Every request checks this, so that transfers that have already begun stop too.
         """
-        if awaited_count(self.context.meta.view) is not None:
-            raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
+        _raise_if_counting(self.context.meta.view)
 
     @contextmanager
     def _track_request(self) -> Iterator[None]:
@@ -417,6 +416,21 @@ def _split_by_size(entries: Sequence[SharedEntry]) -> Iterator[list[SharedEntry]
         batch.append(entry)
         size += entry.size
     yield batch
+
+
+async def require_counted(view: ControlView, peer: Region, *, deadline: float) -> None:
+    """Raises Unavailable while `awaited_count` returns a failover. It guards the sender's links.
+
+    Hazard: nothing may be awaited between this check and the request. If the region learned of its failover meanwhile,
+    the request would carry the new epoch, and deliver changes that were never counted.
+    """
+    del peer, deadline
+    _raise_if_counting(view)
+
+
+def _raise_if_counting(view: ControlView) -> None:
+    if awaited_count(view) is not None:
+        raise Unavailable("geo.counting", "this region was fenced and is still counting its unreplicated changes")
 
 
 def awaited_count(view: ControlView) -> Failover | None:

@@ -155,6 +155,57 @@ class SendAgain(_message.Message):
 Global___SendAgain: _TypeAlias = SendAgain  # noqa: Y015
 
 @_typing.final
+class ReceivedDots(_message.Message):
+    """These two mirror dwd.regions.failover.loss_counter."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DOTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def dots(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        dots: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dots", b"dots"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReceivedDots: _TypeAlias = ReceivedDots  # noqa: Y015
+
+@_typing.final
+class AskReceived(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    IDENTITY_FIELD_NUMBER: _builtins.int
+    SLOTS_FIELD_NUMBER: _builtins.int
+    BY_UNIX_MS_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    identity: _builtins.int
+    by_unix_ms: _builtins.int
+    @_builtins.property
+    def slots(self) -> _containers.RepeatedCompositeFieldContainer[_shared_pb2.Slot]: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        identity: _builtins.int = ...,
+        slots: _abc.Iterable[_shared_pb2.Slot] | None = ...,
+        by_unix_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "by_unix_ms", b"by_unix_ms", "identity", b"identity", "slots", b"slots"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AskReceived: _TypeAlias = AskReceived  # noqa: Y015
+
+@_typing.final
 class Held(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
-from dwd.base.failovers import FailoverKind, Outcome, Partition
+from dwd.base.failovers import FailoverKind, LossBasis, Outcome, Partition
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
@@ -30,10 +30,12 @@ from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.inventory import Inventory
 from dwd.regions.failover.lag_limit import require_lag_limit_support
+from dwd.regions.failover.loss_counter import AskReceived
 from dwd.regions.failover.messages import AskActiveVersion, Probe
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication import dead_letters, lag_watch, sender
+from dwd.regions.replication.rollback.watermarks import Watermarks
 from dwd.regions.settings import WHEN_CUT_OFF
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -166,7 +168,7 @@ async def test_a_fenced_region_opens_only_when_it_has_caught_up_both_ways(three:
 
     await three.eventually(reported)
     three.wires.cut("eu", "us", "ap")
-    assert "at risk: at least 1 change (5 B); RPO at least" in await Run(us, "fence", region="eu").whole()
+    assert "at risk: an estimated 1 change (5 B); RPO about" in await Run(us, "fence", region="eu").whole()
     await us.put("meanwhile", b"y")
     hold_objects(three, slow)
     three.wires.heal()
@@ -509,6 +511,69 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     record = charter(eu).failovers[0]
     assert (record.is_risk_known, record.risk.operations, record.risk.bytes) == (True, 3, 100_005)
     assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
+
+
+@pytest.mark.parametrize("is_target_older", [False, True])
+async def test_loss_leaves_out_changes_that_arrived_without_acknowledgement(
+    three: World, is_target_older: bool
+) -> None:
+    eu, us, _ = three.sites
+    eu.workers.pause(sender.Sender.name)
+    for key in ("arrived", "overwritten"):
+        await eu.put(key, b"old")
+        replicator = eu.parts.sender.make_replicator(us.region, eu.meta.view.bucket(BUCKET))
+        await replicator.send_version(Slot(key=key, name=NULL_VERSION))
+    three.wires.cut("eu", "us", "ap")
+    first = await eu.put("twice", b"1")
+    await eu.put("overwritten", b"22")
+    last = await eu.put("twice", b"333")
+    await Run(us, "fence", region="eu").whole()
+    assert charter(us).failovers[0].loss_basis is LossBasis.ESTIMATE
+
+    def meddle(_source: str, _target: str, request: Any) -> Any:
+        if is_target_older and isinstance(request, AskReceived):
+            raise VersionRefused(UNKNOWN_METHOD, "no such method")
+        return request
+
+    three.wires.meddle = meddle
+    three.wires.heal()
+    await until(lambda: charter(us).failovers[0].is_risk_known)
+    record = charter(us).failovers[0]
+    if is_target_older:
+        assert (record.loss_basis, record.risk.operations) == (LossBasis.UPPER_BOUND, 3)
+    else:
+        assert (record.loss_basis, record.risk.operations, record.risk.bytes) == (LossBasis.EXACT, 2, 5)
+        assert record.risk.oldest_unix_ms == first.modified_unix_ms
+        assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
+
+
+async def test_transfer_that_began_before_the_region_learned_of_its_failover_waits_for_the_count(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    require_purged, proceed = Watermarks.require_purged, asyncio.Event()
+
+    async def check_slowly(watermarks: Watermarks, peer: Any, *, deadline: float) -> None:
+        if (task := asyncio.current_task()) and task.get_name() == "transfer":
+            await proceed.wait()
+        await require_purged(watermarks, peer, deadline=deadline)
+
+    monkeypatch.setattr(Watermarks, "require_purged", check_slowly)
+    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
+        eu, us, _ = world.sites
+        for worker in (sender.Sender.name, AutoFailover.name):
+            eu.workers.pause(worker)
+        await eu.put("unsent", b"x")
+        replicator = eu.parts.sender.make_replicator(us.region, eu.meta.view.bucket(BUCKET))
+
+        async def transfer() -> None:
+            with pytest.raises(Unavailable, match="still counting"):
+                await replicator.send_version(Slot(key="unsent", name=NULL_VERSION))
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(transfer(), name="transfer")
+            await Run(us, "fence", region="eu").whole(force=True)
+            await until(lambda: own(eu).epoch == 2)
+            proceed.set()
 
 
 async def test_the_rpo_stays_not_known_when_the_region_has_sent_before_it_could_count(

@@ -1,0 +1,115 @@
+"""Counts exactly which writes of a fenced region had not reached the region that took over.
+
+The fenced region's backlog is only an upper bound. It also has changes that arrived without an acknowledgement, and
+changes that the region merely relays. So the region asks the target about each version in its backlog, before it sends
+any of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import ClassVar
+
+from dwd.base.clock import Clock
+from dwd.base.crdt.clock import region_of
+from dwd.base.errors import InvalidArgument
+from dwd.base.failovers import Failover, Risk
+from dwd.base.frozen import frozen
+from dwd.base.ids import RegionId, Stamp, stamp_ms
+from dwd.base.regions import Federation, Region
+from dwd.base.versions import is_hidden_version
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.rows import HERE, SharedEntry, Slot
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.pending import iter_pending_pages
+from dwd.regions.replication.receiver import find_entries
+from dwd.regions.replication.shard_config import require_holders
+
+
+@frozen
+class ReceivedDots:
+    """For each version, the timestamp of the caller's newest change that the responding region has, or 0."""
+
+    dots: tuple[Stamp, ...]
+
+
+@frozen
+class AskReceived(Ask[ReceivedDots]):
+    """Asks which of the caller's changes to these versions had arrived by a time. Release 1.4 lacks this request."""
+
+    bulk: ClassVar[bool] = True
+    bucket: str
+    identity: int
+    slots: tuple[Slot, ...]
+    by_unix_ms: int
+
+
+class LossCounter:
+    """Counts the loss of a failover in its source, and answers the source's questions in its target."""
+
+    def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
+        self._meta, self._links, self._clock = meta, links, clock
+        links.serve(AskReceived, self._serve_received)
+
+    async def count(self, federation: Federation, record: Failover) -> Risk:
+        """Returns the exact loss. Raises the errors of `read_pending_page` and `Links.ask`."""
+        target = federation.charter.region_by_number(record.target)
+        operations = size = oldest_ms = newest_ms = 0
+        for row in self._meta.view.buckets():
+            if target not in self._meta.view.replication(row.name).peers(federation):
+                continue
+            async for first_ms, last_ms, lost_bytes in self._iter_lost_versions(row.name, target, record):
+                operations, size = operations + 1, size + lost_bytes
+                oldest_ms, newest_ms = min(oldest_ms or first_ms, first_ms), max(newest_ms, last_ms)
+        return Risk(
+            operations=operations,
+            bytes=size,
+            rpo_ms=max(newest_ms - oldest_ms, 1) if operations else 0,
+            is_measured=True,
+            is_exact=True,
+            oldest_unix_ms=oldest_ms,
+        )
+
+    async def _iter_lost_versions(
+        self, bucket: str, target: Region, record: Failover
+    ) -> AsyncIterator[tuple[int, int, int]]:
+        """Yields for each version the times of its first and last lost change, and the bytes that were lost."""
+        identity = self._meta.view.shared_bucket_id(bucket)
+        async for page in iter_pending_pages(self._meta, bucket, target.number, self._new_deadline):
+            slots = tuple(change.slot for change in page)
+            request = AskReceived(bucket=bucket, identity=identity, slots=slots, by_unix_ms=record.began_unix_ms)
+            reply = await self._links.ask(target, request, deadline=self._new_deadline())
+            for change, received in zip(page, reply.dots, strict=True):
+                lost = [
+                    dot for dot in (change.dot, *change.edits) if region_of(dot) == record.source and dot > received
+                ]
+                if lost and not is_hidden_version(change.slot.name):
+                    # `since` dates an earlier change that was overwritten, unless the target has received that one.
+                    earlier = [change.since] if stamp_ms(change.since) > stamp_ms(received) else []
+                    yield stamp_ms(min(lost + earlier)), stamp_ms(max(lost)), change.size if change.dot in lost else 0
+
+    async def _serve_received(self, asker: Region, request: AskReceived) -> ReceivedDots:
+        if len(request.slots) > STEP_ROWS:
+            raise InvalidArgument("geo.malformed", "the request names too many versions")
+        entries = {}
+        if request.identity and self._meta.view.shared_bucket_id(request.bucket) == request.identity:
+            require_holders(self._meta.view, request.bucket, asker)
+            entries = await find_entries(self._meta, request.bucket, request.slots, deadline=self._new_deadline())
+        dots = (_find_received(entries.get(slot), asker.number, request.by_unix_ms) for slot in request.slots)
+        return ReceivedDots(dots=tuple(dots))
+
+    def _new_deadline(self) -> float:
+        return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def _find_received(entry: SharedEntry | None, writer: RegionId, by_unix_ms: int) -> Stamp:
+    """Returns the writer's newest change that the entry includes, or 0. A write that came too late is left out."""
+    if entry is None:
+        return Stamp(0)
+    register = entry.register
+    is_late = entry.source != HERE and stamp_ms(entry.changed) > by_unix_ms
+    is_late = is_late and region_of(register.dot) == writer
+    dots = () if is_late else (register.dot, *register.vector, *register.notes.seen)
+    return max((dot for dot in dots if region_of(dot) == writer), default=Stamp(0))
