@@ -25,9 +25,9 @@ from dwd.cluster.decommission.arguments import (
     encode_details,
     node_alone,
 )
+from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import POLL_SECONDS, Mover
-from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 

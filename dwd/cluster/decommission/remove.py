@@ -28,9 +28,9 @@ from dwd.cluster.decommission.arguments import (
 )
 from dwd.cluster.decommission.core.departure import Departure
 from dwd.cluster.decommission.downloads import wait_for_downloads
+from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
-from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob

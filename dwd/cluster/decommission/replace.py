@@ -24,10 +24,10 @@ from dwd.cluster.decommission.arguments import (
     encode_details,
     node_alone,
 )
+from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
 from dwd.cluster.decommission.remove import decommission_devices, reactivate_node, warn_of_down_nodes
-from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob

@@ -25,10 +25,10 @@ from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
 from dwd.base.units import join_first_few
+from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
-from dwd.cluster.survival.endpoint_loss import warn_of_endpoint_loss
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
 from dwd.meta.core.control.lookup import nodes_in_zone, resolve_node
 from dwd.meta.core.control.rows import Liveness, NodeRow

@@ -11,10 +11,10 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import join_first_few
+from dwd.cluster.decommission.endpoint_loss import EndpointLoss, judge_endpoint_loss
 from dwd.cluster.survival.core.loss import Loss
-from dwd.cluster.survival.core.verdict import Verdict
+from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict
 from dwd.cluster.survival.core.what_if import WhatIf
-from dwd.cluster.survival.endpoint_loss import judge_endpoint_loss
 from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.control.lookup import resolve_device, resolve_node
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -38,12 +38,18 @@ async def answer_what_if(context: AdminContext, request: pb.WhatIfRequest) -> pb
     assessor = context.survival.assessor
     model = WhatIf(await assessor.picture())
     verdict, lost = await assessor.survey.aside(partial(_judge_request, model, request))
-    verdict = replace(verdict, findings=(*verdict.findings, *judge_endpoint_loss(context.meta.view, lost.stopped)))
+    endpoints = map(make_endpoint_finding, judge_endpoint_loss(context.meta.view, lost.stopped))
+    verdict = replace(verdict, findings=(*verdict.findings, *endpoints))
     return pb.WhatIfReply(
         verdict=encode_verdict(verdict),
         nodes=model.hardware.list_names(lost.stopped),
         devices=sorted(map(hex_id, (lost.devices | model.hardware.list_devices(lost.nodes)) & model.readable)),
     )
+
+
+def make_endpoint_finding(loss: EndpointLoss) -> Finding:
+    outcome = Outcome.RECOVERABLE if loss.is_certain else Outcome.UNKNOWN
+    return Finding(outcome=outcome, need=Need.REPLICATION, text=loss.text, commands=loss.commands)
 
 
 def _judge_request(model: WhatIf, request: pb.WhatIfRequest) -> tuple[Verdict, Loss]:

@@ -8,13 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
+from dwd.api.admin.rpc.what_if import make_endpoint_finding
 from dwd.base.ids import NodeId, RegionId, hex_id
 from dwd.base.json_form import to_json
 from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.replication import Consistency, Replication
+from dwd.cluster.decommission.endpoint_loss import judge_endpoint_loss, warn_of_endpoint_loss
 from dwd.cluster.survival.core.verdict import Outcome, Verdict
-from dwd.cluster.survival.endpoint_loss import judge_endpoint_loss, warn_of_endpoint_loss
 from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import Liveness, NodeStanding
@@ -98,7 +99,10 @@ def test_only_listener_is_named_with_its_effects_and_the_remedy() -> None:
     assert finding.text.endswith("a quorum of regions: orders")
     assert 'on n2, after adding regions = "10.0.0.2:7410"' in finding.commands[0]
     assert finding.commands[1].startswith("dwctl region set eu --endpoint 10.0.0.1:7410 --endpoint 10.0.0.2:7410 #")
-    assert describe_outcome(encode_verdict(Verdict(findings=(finding,)))) == "replication stops, recoverable"
+    assert (
+        describe_outcome(encode_verdict(Verdict(findings=(make_endpoint_finding(finding),))))
+        == "replication stops, recoverable"
+    )
     assert not judge_endpoint_loss(view, {N2, N3})
 
 
@@ -124,7 +128,7 @@ def test_quorum_of_three_regions_outlasts_one() -> None:
 
 def test_outcome_is_unknown_if_the_endpoint_may_lead_to_the_lost_node() -> None:
     (finding,) = judge_endpoint_loss(build_view(ADDRESSES, replace(TUNNEL, node=UNIDENTIFIED)), {N1})
-    assert finding.outcome is Outcome.UNKNOWN
+    assert make_endpoint_finding(finding).outcome is Outcome.UNKNOWN
 
 
 def test_remedy_names_region_proxies_where_they_replace_the_endpoints() -> None:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 
+from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.replication import Consistency
 from dwd.base.units import join_first_few
-from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 from dwd.meta import region_routes
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
@@ -22,7 +22,17 @@ from dwd.meta.view import ControlView
 USUAL_PORT = 7410
 
 
-def judge_endpoint_loss(view: ControlView, stopped: Set[NodeId]) -> tuple[Finding, ...]:
+@frozen
+class EndpointLoss:
+    """Says which regions would no longer reach this one, and what follows. `commands` add an endpoint."""
+
+    text: str
+    commands: tuple[str, ...]
+    is_certain: bool
+    """False if it is not known to which node an endpoint leads."""
+
+
+def judge_endpoint_loss(view: ControlView, stopped: Set[NodeId]) -> tuple[EndpointLoss, ...]:
     """Returns what follows for replication if the nodes in `stopped` are off, besides those that are down already."""
     federation, rows = view.federation(), view.topology().nodes
     survivors = [row for row in rows if row.node not in stopped and row.liveness is not Liveness.DOWN]
@@ -43,13 +53,13 @@ def judge_endpoint_loss(view: ControlView, stopped: Set[NodeId]) -> tuple[Findin
         elif may_listen - alive - nodes:
             doubtful[peer] = routes
     findings = []
-    for outcome, peers in ((Outcome.RECOVERABLE, cut), (Outcome.UNKNOWN, doubtful)):
+    for is_certain, peers in ((True, cut), (False, doubtful)):
         if peers:
             suspects = [row for row in rows if row.node in may_listen - alive]
-            cause = _describe_cause(federation.own, peers, suspects, is_certain=outcome is Outcome.RECOVERABLE)
+            cause = _describe_cause(federation.own, peers, suspects, is_certain=is_certain)
             text = "; ".join((cause, *_list_effects(view, federation, peers)))
             commands = tuple(_list_remedies(view, federation.own, peers, survivors, listeners))
-            findings.append(Finding(outcome=outcome, need=Need.REPLICATION, text=text, commands=commands))
+            findings.append(EndpointLoss(text=text, commands=commands, is_certain=is_certain))
     return tuple(findings)
 
 
