@@ -160,9 +160,9 @@ class World:
         """Returns why the bucket does not serve all its objects and new writes, or an empty string."""
         limit = clock.monotonic() + PATIENCE_SECONDS
         while (fault := self._read_and_write(region, bucket)) and clock.monotonic() < limit:
-            _let_pass(1)
+            let_pass(1)
         if not fault and bucket == "guarded":  # the guard acts only once that write is as old as the RPO
-            _let_pass(RPO_SECONDS + 2)
+            let_pass(RPO_SECONDS + 2)
             fault = self._read_and_write(region, bucket)
         return fault
 
@@ -285,6 +285,6 @@ def _check_buckets(world, buckets):
         ]
 
 
-def _let_pass(seconds):
+def let_pass(seconds):
     end = clock.monotonic() + seconds
     until(f"{seconds} s have passed", lambda: clock.monotonic() >= end)

@@ -11,6 +11,8 @@ from http.client import HTTPConnection
 from random import Random  # noqa: TID251 - the seed fixes every draw
 
 from dwd.base.units import MIB
+from dwd.meta.disk.monitor import ROOMY_SECONDS
+from tests.claims.federation import let_pass
 from tests.claims.standby_site import DIRECT, RELAYED, TUNNEL, Shape, Site
 from tests.support.daemons.balancer import Writers
 from tests.support.daemons.clients import SIZES
@@ -46,6 +48,15 @@ def revoke_vault_token(site):
 def fill_disks(site):
     for disk in site.disks:
         site.cleanup.enter_context(disk.filled(free_bytes=24 * MIB))
+    let_pass(ROOMY_SECONDS + 1)  # until its next look at the disk, the node really takes writes
+
+
+def fill_devices(site):
+    """Fills only the disks of the devices, and then the space that their open volumes had reserved."""
+    for disk in site.separate_devices():
+        site.cleanup.enter_context(disk.filled(free_bytes=24 * MIB))
+    client = site.s3[f"{site.shape.standby}-n1"]
+    until("the standby refuses a write", lambda: site.put(client, "plain", "filler", 8 * MIB), seconds=120)
 
 
 def kill_first_node(site):
@@ -95,17 +106,17 @@ def break_nothing(site):
 
 FAULTS = (
     *(break_nothing, stop_tier, seal_vault, fill_disks, kill_first_node, cut_power_and_return),
-    *(freeze_tier, revoke_vault_token, slow_link, kill_first_node, empty_tier, cut_power_and_return),
+    *(freeze_tier, revoke_vault_token, slow_link, kill_first_node, empty_tier, cut_power_and_return, fill_devices),
 )
 TIER_FAULTS, VAULT_FAULTS = {stop_tier, freeze_tier, empty_tier}, {seal_vault, revoke_vault_token}
 HARMLESS = {break_nothing, cut_power_and_return}
 """After these, the standby must be called ready again."""
-HARMFUL = {*TIER_FAULTS, *VAULT_FAULTS, fill_disks}
+HARMFUL = {*TIER_FAULTS, *VAULT_FAULTS, fill_disks, fill_devices}
 """After these, some bucket must fail, or the seed has shown nothing."""
 
 
 def draw(seed):
-    """Takes the faults in turn, so that twelve seeds cover all of them, and draws the installation."""
+    """Takes the faults in turn, so that thirteen seeds cover all of them, and draws the installation."""
     rng, fault = Random(seed), FAULTS[seed % len(FAULTS)]
     source, standby = rng.sample(("eu", "us"), 2)
     nodes = 3 if fault is kill_first_node else rng.choice((1, 1, 1, 2, 3))
@@ -203,7 +214,7 @@ def _check_buckets(site, claim):
     if claim.lacking is None:
         faults.append("the keys that the standby lacks cannot be listed")
     _wait_out(lambda: site.read(site.balanced, "mixed", "00"))
-    _let_cached_keys_expire(site)
+    let_pass(6 if site.vault else 0)  # until then, cached keys hide a fault of Vault
     with ThreadPoolExecutor(len(site.objects)) as threads:
         return faults + list(filter(None, threads.map(partial(_check_bucket, site, claim), site.objects)))
 
@@ -217,11 +228,6 @@ def _check_bucket(site, claim, bucket):
         return ""
     fault = _wait_out(lambda: _use_bucket(site, bucket, lacking))
     return fault and f"the claim was {claim}, but in bucket {bucket} {fault}"
-
-
-def _let_cached_keys_expire(site):
-    end = clock.monotonic() + (6 if site.vault else 0)
-    until("the cached keys have expired", lambda: clock.monotonic() >= end)
 
 
 def _use_bucket(site, bucket, skipped=()):

@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwctl.dev.federation_plan import FederationSpec, plan_federation
 from dwctl.dev.layout import DevFolder, load_plan, write_plan
-from tests.ageing.disks import Disk
+from tests.ageing.disks import Disk, execute
 from tests.support import child_processes
 from tests.support.daemons.balancer import balancing
 from tests.support.daemons.clients import SIZES, client_at, content
@@ -141,6 +141,22 @@ class Site:
         self.sync()
         if shape.has_tier:
             until("the standby has archived", lambda: len(self.list_archive()) >= 3, seconds=240)
+
+    def separate_devices(self):
+        """Moves each device of the standby to a disk of its own, and returns those disks."""
+        standby, disks = self.shape.standby, []
+        self.dwctl(f"dev stop {standby}").good()
+        for disk in self.disks:
+            device = disk.path / "data" / "devices" / "d0"
+            former = device.rename(disk.path / "former")
+            disks.append(Disk(self.directory / f"device-{disk.path.name}").mount(device))
+            self.cleanup.callback(disks[-1].destroy)
+            execute("cp", "--archive", f"{former}/.", device)
+            shutil.rmtree(former)
+        self.cleanup.callback(self.dwctl, "dev down")
+        self.dwctl(f"dev start {standby}").good()
+        self.dwctl("wait cluster=healthy --timeout 2m", standby).good()
+        return disks
 
     def sync(self):
         for region in (self.shape.source, self.shape.standby):

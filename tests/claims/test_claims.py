@@ -14,7 +14,7 @@ TWO_NODES = "16"
 """A seed that draws two nodes, and loses one of them."""
 TWO_REGIONS = "25"
 """A seed that draws two regions of one node, and loses one while it has a backlog."""
-STOPPED_TIER = "13"
+STOPPED_TIER = "53"
 """A seed that draws a standby, and stops its tier."""
 
 pytestmark = [
