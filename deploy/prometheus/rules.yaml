@@ -705,6 +705,17 @@ groups:
       description: Changes made in this region have not reached the other region in time. If this region fails, those changes are lost. Clients in the other region read stale objects.
       command: dwctl geo lag
       runbook: docs/how-to/regions.md#add-a-region
+  - alert: RegionBehind
+    expr: max by (cluster, region) (dwd_region_behind) > 0
+    for: 10m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Region {{ $labels.region }} has not caught up since it returned
+      description: The region was out of service, and still lacks changes that another region acknowledged meanwhile. It takes no clients. If it has to, or an operator told it to, it serves outdated objects.
+      command: dwctl region health
+      runbook: docs/how-to/failover.md#bring-a-region-back-after-an-outage
   - alert: RpoGuardRefusing
     expr: sum by (cluster) (((dwd_geo_rpo_guarded_total{outcome="refused"} unless dwd_geo_rpo_guarded_total{outcome="refused"} offset 5m) and on (cluster, node) dwd_process_uptime_seconds offset 5m) or increase(dwd_geo_rpo_guarded_total{outcome="refused"}[5m])) >= 1
     for: 1m

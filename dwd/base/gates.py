@@ -31,6 +31,7 @@ REPLICATED_RECORDS = _gate(22, "Features store records that replicate between re
 ONE_NODE_WRITES = _gate(22, "One of two nodes can store new objects while the other is off.")
 FALLBACK_ENDPOINTS = _gate(22, "Regions reach each other through nodes that are not endpoints.")
 PENDING_CHANGES = _gate(22, "Shards list the changes that another region lacks.")
+RETURNS = _gate(22, "A region that was out of service takes clients only once it has caught up.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 
 # Series 1.4

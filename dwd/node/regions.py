@@ -34,6 +34,7 @@ from dwd.regions.accounts.receiver import AccountReceiver
 from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.conflicts.worker import OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.failover.catch_up import CatchUp
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.isolation import Isolation, get_isolation_policy
@@ -133,8 +134,9 @@ class NodeRegions:
         switch, self._reconciler, self._votes = serve_strong_buckets(
             objects, links=links, paxos=paxos, gate=gate, sender=sender, watermarks=watermarks, rng=rng
         )
+        self._catch_up = catch_up = CatchUp(meta=meta, links=links, gate=gate, accounts=accounts, clock=clock)
         failover = FailoverContext(
-            meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
+            meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock, catch_up=catch_up
         )
         facts = FactsReader(meta=meta, links=links, lag=lag, find_absent_voters=switch.find_absent_voters, clock=clock)
         self._readiness = ReadinessMonitor(
@@ -196,6 +198,7 @@ class NodeRegions:
         CopyCheck(objects).serve(current)
         serve_anchor_requests(links, meta, clock)
         serve_active_version(meta, links)
+        self.context.failover.prober.summarize_return = self._catch_up.summarize
         self._loss_counter = LossCounter(meta=meta, links=links, clock=clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
@@ -242,6 +245,7 @@ class NodeRegions:
             stack.enter_context(regions.context.lag.export_gauges())
             stack.enter_context(regions.context.failover.prober.export_gauges())
             stack.callback(regions._readiness.export_gauge())
+            stack.callback(regions._catch_up.export_gauge())
             regions.context = replace(regions.context, knock=links.probe_listener, address=lambda: regions._address)
             regions.listen = partial(regions._listen, links, listen)
             yield regions
@@ -268,6 +272,31 @@ class NodeRegions:
             lambda federation: bool(federation.charter.pacts), partial(self._workers.add, self._votes, pace=PACE_FULL)
         )
 
+    def watch_service(self, is_ready: Callable[[], bool], is_open: Callable[[Federation], Awaitable[bool]]) -> None:
+        """Makes the region catch up after each outage before it takes clients, once this cluster is in a federation.
+
+        `is_ready` is the node's readiness. `is_open` says whether the federation sends clients to this region.
+        """
+        catch_up, presence = self._catch_up, self._catch_up.presence
+
+        def can_serve(federation: Federation) -> bool:
+            return is_ready() and not self._explain_isolation(federation)
+
+        async def takes_clients(federation: Federation) -> bool:
+            return not self._explain_isolation(federation) and await is_open(federation)
+
+        def wake() -> None:
+            self._workers.wake(presence.name)
+            self._workers.wake(catch_up.name)
+
+        def start() -> None:
+            self._workers.add(presence, pace=PACE_FULL)
+            self._workers.add(catch_up, pace=PACE_FULL)
+            _ = self._tasks.spawn(presence.watch(can_serve, wake), name=presence.name)
+
+        catch_up.is_open = takes_clients
+        self._run_once_when(lambda _: True, start)
+
     async def wait_for_rollback_check(self) -> None:
         """Waits for the startup check, which asks other regions whether this region's disks were rolled back.
 
@@ -292,12 +321,17 @@ class NodeRegions:
 
     def explain_diversion(self, federation: Federation) -> str:
         """Returns why load balancers should send clients to another region, or an empty string."""
+        return self._explain_isolation(federation) or self._catch_up.why_diverted(federation)
+
+    def _explain_isolation(self, federation: Federation) -> str:
         if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:
             return ""
         return self._isolation.why_diverted(federation) or self._watermarks.why_unconfirmed()
 
     def _list_warnings(self) -> Iterator[str]:
         if why := self._watermarks.why_unconfirmed():
+            yield why
+        if (federation := self._view.federation()) is not None and (why := self._catch_up.describe(federation)):
             yield why
         yield from self._reconciler.unused.iter_warnings()
 

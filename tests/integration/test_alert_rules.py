@@ -607,6 +607,21 @@ def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, reg
 
 
 @on(0)
+@proves("RegionBehind")
+def test_region_that_cannot_catch_up_after_an_outage_raises_an_alert(alerts: AlertWatch, regions: Federation) -> None:
+    eu = regions.clusters["eu"]
+    regions.bucket("missed")
+    alerts.do("region", "pause", "us", "--yes")
+    eu.act("stop", "n1")
+    regions.s3["us"].put_object(Bucket="missed", Key="k", Body=b"x")
+    processes.start(DevFolder(root=eu.root), "n1", faulty_daemon("--hurry-alerts"))
+    eu.wait_healthy()
+    assert "lacks up to 1 change" in alerts.obey(alerts.fires("RegionBehind", region="eu")).out
+    alerts.do("region", "resume", "us")
+    alerts.resolve("RegionBehind")
+
+
+@on(0)
 @proves("FailoverNotReady")
 def test_setting_that_differs_between_regions_raises_an_alert(alerts: AlertWatch, regions: Federation) -> None:
     regions.dwctl("us", "settings", "set", "objects.minio_compatible", "on").good()

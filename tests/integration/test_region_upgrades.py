@@ -167,3 +167,19 @@ def test_regions_of_both_releases_seed_each_other_and_exchange_a_backlog(tmp_pat
         for region in ("eu", "us"):
             world.dwctl(region, "geo", "sync", "--wait").good()
         world.dwctl("eu", "geo", "verify").good()
+
+
+def test_returning_region_catches_up_with_a_region_of_the_tagged_release(tmp_path):
+    require_tag()
+    with two_regions(tmp_path / "world", TAGGED, THIS) as (world, eu, _):
+        eu.activate("n1", THIS)
+        await_release(eu, THIS)
+        until("eu is finalized", lambda: world.dwctl("eu", "upgrade", "finalize", "--yes").good())
+        world.dwctl("us", "geo", "bandwidth", "eu", "300KB/s").good()
+        world.dev("kill", "eu")
+        for number in range(25):  # they take longer than a region waits if it finds no other one serving
+            world.s3["us"].put_object(Bucket="shop", Key=str(number), Body=content(str(number), 300_000))
+        world.dev("start", "eu")
+        address = eu.document["nodes"][0]["admin"]
+        until("eu takes clients", lambda: fetch_http_status(address, "/health/region") == 200, seconds=180)
+        assert world.s3["eu"].list_objects_v2(Bucket="shop")["KeyCount"] == 25

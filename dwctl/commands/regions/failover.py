@@ -174,7 +174,8 @@ def undrain(
     sink: Output,
     name: RegionArgument,
     force: Annotated[
-        bool, typer.Option("--force", help="Let a fenced region reopen although some of its changes are rejected.")
+        bool,
+        typer.Option("--force", help="Open a fenced region despite rejected changes, or one that is behind."),
     ] = False,
 ) -> None:
     """Let a draining region accept writes again. This also cancels a failover that has blocked its writes."""
@@ -184,6 +185,10 @@ def undrain(
     following = f"\nnext, to move its clients back: dwctl failover back {name}" if info.clients_go_to else ""
     if info.state == "fenced":
         following = ", and reopens once it has exchanged all other changes"
+    if info.catching_up:
+        following = f", but takes no clients until it has caught up; see `dwctl region health`{following}"
+    elif force and info.state != "fenced":
+        following = "".join(f"\n{line}" for line in info.evidence) + following
     sink.print_result(as_document(info), f"region {name} is {info.state}{following}")
 
 

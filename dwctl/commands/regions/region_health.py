@@ -72,6 +72,8 @@ def _format_row(region: RegionHealth) -> tuple[str, ...]:
     lags = [probe.lag_seconds for probe in region.observations if probe.HasField("lag_seconds") and not region.witness]
     answered = [probe for probe in region.observations if probe.HasField("round_trip_seconds")]
     clients = "witness" if region.witness else "served" if region.takes_writes else "read only"
+    if region.catching_up and region.takes_writes:
+        clients = "once caught up"
     return (
         *(region.name, region.health, region.state),
         f"sent to {region.clients_go_to}" if region.clients_go_to else "once seeded" if region.seeding else clients,

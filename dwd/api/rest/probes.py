@@ -103,6 +103,11 @@ def region_probes(
     )
 
 
+def is_open_to_clients(federation: Federation) -> bool:
+    """Returns whether the federation config lets this region pass /health/region."""
+    return not (federation.explain_write_refusal() or _explain_redirect(federation))
+
+
 def _explain_redirect(federation: Federation) -> str:
     own = federation.own
     if own.seeding:

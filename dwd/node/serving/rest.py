@@ -12,9 +12,10 @@ from dwd.api.points import REST_ENDPOINTS
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
-from dwd.api.rest.probes import build_probe_endpoints, region_probes
+from dwd.api.rest.probes import build_probe_endpoints, is_open_to_clients, region_probes
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.server import S3Server
+from dwd.base.regions import Federation
 from dwd.base.validation.rates import Rate
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.regions.weight import Weight
@@ -32,6 +33,11 @@ def make_rest_server(background: Background, context: FeatureContext, tls: Reloa
     node_context, health = background.node_context, context.health
     view = context.meta.view
     weight = Weight(context.meta, node_context.clock)
+
+    async def is_open(federation: Federation) -> bool:
+        return is_open_to_clients(federation) and await weight.compute_percent() > 0
+
+    background.regions.watch_service(lambda: health.check_readiness().passed, is_open)
     region = region_probes(
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),

@@ -1538,7 +1538,7 @@ class AdminMethods(ABC):
         return self._call('alerts', 'Alerts', 'TuneAlertRule', {'name': name, 'disabled': disabled, 'severity': severity, 'for_seconds': for_seconds, 'resolve_seconds': resolve_seconds, 'threshold': threshold, 'reset': reset}, changing=True)
 
     def undrain_region(self, *, name: str | None = None, force: bool | None = None) -> failover_pb2.RegionHealth:
-        'Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict.\n\nforce: Lets a fenced region reopen although others reject some of its changes. Only that region accepts this.'
+        'Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict.\n\nforce: Lets a fenced region reopen although others reject some of its changes. Lets a region that is catching up after an outage take clients, until its next outage. Only the region itself accepts this.'
         return self._call('failover', 'Failovers', 'UndrainRegion', {'name': name, 'force': force}, changing=True)
 
     def unlock(self, *, target: str | None = None) -> monitor_pb2.LockoutsReply:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 
 import structlog
 
@@ -15,6 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.regions import FederationConfig, Region
 from dwd.meta.client import MetaClient
 from dwd.regions.failover import isolation
+from dwd.regions.failover.catch_up import CatchUp
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import is_majority
@@ -48,6 +50,7 @@ class FailoverContext:
     anti_entropy: AntiEntropy
     clock: Clock
     readiness: ReadinessMonitor | None = None
+    catch_up: CatchUp | None = None
 
     def soon(self) -> float:
         """Returns a monotonic deadline for one config change that starts now."""
@@ -60,9 +63,16 @@ class FailoverContext:
     async def read_health_matrix(self) -> Matrix:
         """Returns this region's view of the health of all regions."""
         deadline = self.soon()
-        return Matrix(
-            await self.paxos.read_federation(deadline=deadline), await self.prober.read_reports(deadline=deadline)
+        federation = await self.paxos.read_federation(deadline=deadline)
+        outlook = await self.prober.read_reports(deadline=deadline)
+        is_catching_up, behind = self.prober.summarize_return(federation)  # newer than this region's stored report
+        reports = tuple(
+            replace(report, is_catching_up=is_catching_up, behind=behind)
+            if report.region == federation.own.number
+            else report
+            for report in outlook.reports
         )
+        return Matrix(federation, replace(outlook, reports=reports))
 
     async def describe_readiness(self, source: Region, target: Region, *, is_lost: bool = False) -> list[str]:
         """Returns lines of text that say why `target` may not be ready to replace `source`.

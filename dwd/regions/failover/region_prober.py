@@ -8,7 +8,7 @@ linearizable read of its control group to do so. A region that has lost its quor
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
@@ -94,6 +94,8 @@ class RegionProber:
         self._seen = self._kept = Outlook()
         self.latest: Matrix | None = None
         self.idle_seconds = PROBE_SECONDS
+        self.summarize_return: Callable[[Federation], tuple[bool, str]] = lambda _: (False, "")
+        """Returns `is_catching_up` and `behind` for this region's report."""
         links.serve(Probe, self._serve_probe)
 
     async def read_reports(self, *, deadline: float) -> Outlook:
@@ -173,6 +175,8 @@ class RegionProber:
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
         report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
+        is_catching_up, behind = self.summarize_return(federation)
+        report = replace(report, is_catching_up=is_catching_up, behind=behind)
         has_majority = report.has_majority()
         if federation.charter.auto_failover_lag_seconds_max:
             report = self._add_lag_limit_times(report)

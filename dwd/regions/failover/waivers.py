@@ -29,6 +29,21 @@ async def waive_refused_changes(context: FailoverContext, region: Region) -> Non
     await _open_records(context).put(_NAME, Waiver(epoch=region.epoch))
 
 
+async def override_catch_up(context: FailoverContext, name: str) -> Region | None:
+    """Lets a region that is catching up after an outage take clients. Returns the region, or None if it is current.
+
+    Raises InvalidArgument for a remote region that is catching up, and NotFound.
+    """
+    matrix = await context.read_health_matrix()
+    region = matrix.federation.charter.region_by_name(name)
+    if region.number == matrix.federation.own.number:
+        return region if context.catch_up is not None and await context.catch_up.override(matrix.federation) else None
+    if matrix.is_catching_up(region):
+        message = f"only region {region.name} can decide to take clients before it has caught up"
+        raise InvalidArgument("failover.other_region", message, hint="select it with --context")
+    return None
+
+
 async def is_waived(context: FailoverContext, own: Region) -> bool:
     record = await _open_records(context).find(_NAME)
     return record is not None and record.value.epoch == own.epoch

@@ -22,7 +22,7 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.region_loss import LossReport
 from dwd.regions.failover.lag_limit import require_lag_limit_support
-from dwd.regions.failover.waivers import waive_refused_changes
+from dwd.regions.failover.waivers import override_catch_up, waive_refused_changes
 
 BUCKETS_LISTED_MAX = 3_000
 """The number of bucket outcomes in one readiness reply, for all pairs of regions together."""
@@ -88,9 +88,13 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         """Lets a draining region accept writes again.
 
         With `force`, a fenced region (one that a failover closed to writes) is allowed to reopen even though other
-        regions have rejected some of its changes.
+        regions have rejected some of its changes. A region that is catching up after an outage takes clients at once.
         """
         failover = self._context.regions.failover
+        if request.force and (region := await override_catch_up(failover, request.name)) is not None:
+            await self._context.meta.refresh_view(deadline=self._context.deadline())
+            if region.takes_writes:
+                return _describe_health(await failover.read_health_matrix(), region)
         if (
             request.force
             and (region := (await failover.read_config()).region_by_name(request.name)).state is RegionState.FENCED
@@ -142,6 +146,7 @@ def _describe_health(matrix: Matrix, region: Region) -> pb.RegionHealth:
         takes_writes=region.takes_writes,
         clients_go_to=matrix.federation.charter.region_by_number(region.successor).name if region.successor else "",
         seeding=region.seeding,
+        catching_up=matrix.is_catching_up(region),
         evidence=evidence,
         observations=[
             pb.RegionObservation(

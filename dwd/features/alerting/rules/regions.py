@@ -44,6 +44,25 @@ RULES = (
         runbook="docs/how-to/regions.md#add-a-region",
     ),
     Rule(
+        name="RegionBehind",
+        condition=Threshold(
+            flag("dwd.region.behind", "region", of_leader=True), says="It lacks changes from its time out of service"
+        ),
+        severity=Severity.WARNING,
+        for_seconds=10 * MINUTE,
+        clear_seconds=MINUTE,
+        summary="Region {region} has not caught up since it returned",
+        meaning="The region was out of service, and still lacks changes that another region acknowledged meanwhile.",
+        impact="It takes no clients. If it has to, or an operator told it to, it serves outdated objects.",
+        diagnosis="Check what remains, and whether replication is paused or rate-limited.",
+        command="dwctl region health",
+        mitigation=(
+            "Resume replication, or raise the sender's limit with `dwctl geo bandwidth`. To accept outdated objects, "
+            "run `dwctl region undrain NAME --force` in the region."
+        ),
+        runbook="docs/how-to/failover.md#bring-a-region-back-after-an-outage",
+    ),
+    Rule(
         name="RpoGuardRefusing",
         condition=Rate(
             increase("dwd.geo.rpo.guarded", seconds=5 * MINUTE, outcome="refused"), 1, "Rejected writes: {value}"

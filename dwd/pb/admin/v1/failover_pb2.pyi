@@ -93,6 +93,7 @@ class RegionHealth(_message.Message):
     EVIDENCE_FIELD_NUMBER: _builtins.int
     OBSERVATIONS_FIELD_NUMBER: _builtins.int
     SEEDING_FIELD_NUMBER: _builtins.int
+    CATCHING_UP_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     health: _builtins.str
     """One of "healthy", "degraded", "unhealthy" or "unknown"."""
@@ -103,6 +104,8 @@ class RegionHealth(_message.Message):
     """The region that serves this region's clients. Empty unless this region was failed over."""
     seeding: _builtins.bool
     """True if the region has joined but is not ready for clients yet."""
+    catching_up: _builtins.bool
+    """True if the region was out of service, and takes no clients until it has caught up. `evidence` says what remains."""
     @_builtins.property
     def evidence(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """One sentence for each problem."""
@@ -121,10 +124,11 @@ class RegionHealth(_message.Message):
         evidence: _abc.Iterable[_builtins.str] | None = ...,
         observations: _abc.Iterable[Global___RegionObservation] | None = ...,
         seeding: _builtins.bool = ...,
+        catching_up: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["clients_go_to", b"clients_go_to", "evidence", b"evidence", "health", b"health", "name", b"name", "observations", b"observations", "seeding", b"seeding", "state", b"state", "takes_writes", b"takes_writes", "witness", b"witness"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["catching_up", b"catching_up", "clients_go_to", b"clients_go_to", "evidence", b"evidence", "health", b"health", "name", b"name", "observations", b"observations", "seeding", b"seeding", "state", b"state", "takes_writes", b"takes_writes", "witness", b"witness"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -521,7 +525,9 @@ class UndrainRegionRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     force: _builtins.bool
-    """Lets a fenced region reopen although others reject some of its changes. Only that region accepts this."""
+    """Lets a fenced region reopen although others reject some of its changes. Lets a region that is catching up after an
+    outage take clients, until its next outage. Only the region itself accepts this.
+    """
     def __init__(
         self,
         *,

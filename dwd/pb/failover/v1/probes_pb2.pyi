@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -17,6 +18,26 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+class _Phase:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PhaseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Phase.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    PHASE_CURRENT: _Phase.ValueType  # 0
+    PHASE_CATCHING_UP: _Phase.ValueType  # 1
+    PHASE_STANDING_IN: _Phase.ValueType  # 2
+    PHASE_OVERRIDDEN: _Phase.ValueType  # 3
+
+class Phase(_Phase, metaclass=_PhaseEnumTypeWrapper):
+    """dwd/regions/failover/core/returns.py explains these two."""
+
+PHASE_CURRENT: Phase.ValueType  # 0
+PHASE_CATCHING_UP: Phase.ValueType  # 1
+PHASE_STANDING_IN: Phase.ValueType  # 2
+PHASE_OVERRIDDEN: Phase.ValueType  # 3
+Global___Phase: _TypeAlias = Phase  # noqa: Y015
 
 @_typing.final
 class Arrears(_message.Message):
@@ -103,11 +124,15 @@ class RegionReport(_message.Message):
     MAJORITY_UNIX_MS_FIELD_NUMBER: _builtins.int
     LEASE_MS_FIELD_NUMBER: _builtins.int
     SCAN_AGE_MS_FIELD_NUMBER: _builtins.int
+    IS_CATCHING_UP_FIELD_NUMBER: _builtins.int
+    BEHIND_FIELD_NUMBER: _builtins.int
     region: _builtins.int
     at_unix_ms: _builtins.int
     majority_unix_ms: _builtins.int
     lease_ms: _builtins.int
     scan_age_ms: _builtins.int
+    is_catching_up: _builtins.bool
+    behind: _builtins.str
     @_builtins.property
     def observations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Observation]: ...
     def __init__(
@@ -119,10 +144,12 @@ class RegionReport(_message.Message):
         majority_unix_ms: _builtins.int = ...,
         lease_ms: _builtins.int = ...,
         scan_age_ms: _builtins.int = ...,
+        is_catching_up: _builtins.bool = ...,
+        behind: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "lease_ms", b"lease_ms", "majority_unix_ms", b"majority_unix_ms", "observations", b"observations", "region", b"region", "scan_age_ms", b"scan_age_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "behind", b"behind", "is_catching_up", b"is_catching_up", "lease_ms", b"lease_ms", "majority_unix_ms", b"majority_unix_ms", "observations", b"observations", "region", b"region", "scan_age_ms", b"scan_age_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -248,6 +275,46 @@ class AskStanding(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AskStanding: _TypeAlias = AskStanding  # noqa: Y015
+
+@_typing.final
+class ReturnStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PHASE_FIELD_NUMBER: _builtins.int
+    IS_OPEN_FIELD_NUMBER: _builtins.int
+    LACKING_FIELD_NUMBER: _builtins.int
+    phase: Global___Phase.ValueType
+    is_open: _builtins.bool
+    lacking: _builtins.int
+    def __init__(
+        self,
+        *,
+        phase: Global___Phase.ValueType = ...,
+        is_open: _builtins.bool = ...,
+        lacking: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_open", b"is_open", "lacking", b"lacking", "phase", b"phase"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReturnStatus: _TypeAlias = ReturnStatus  # noqa: Y015
+
+@_typing.final
+class AskReturnStatus(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AskReturnStatus: _TypeAlias = AskReturnStatus  # noqa: Y015
 
 @_typing.final
 class ActiveVersion(_message.Message):

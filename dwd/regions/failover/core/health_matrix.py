@@ -77,9 +77,15 @@ class Matrix:
             return Health.UNKNOWN, ["no other region has reported its health"]
         evidence = [line for number, probe in probes.items() for line in _list_problems(self.names[number], probe)]
         evidence += self._explain_waiting(region)
+        if (report := self.reports.get(region.number)) is not None and report.behind:
+            evidence.append(report.behind)
         if probes and not any(probe.is_reachable for probe in probes.values()):
             return Health.UNHEALTHY, evidence
         return Health.DEGRADED if evidence else Health.HEALTHY, evidence
+
+    def is_catching_up(self, region: Region) -> bool:
+        """Returns whether the region reports that it turns clients away since it returned from an outage."""
+        return region.number in self.reports and self.reports[region.number].is_catching_up
 
     def list_unreachable(self) -> list[str]:
         """Returns the names of the regions that are unreachable, even through other regions."""

@@ -76,6 +76,10 @@ class RegionReport:
     """How long after `majority_unix_ms` the reporter stops acknowledging writes. 0 means never."""
     scan_age_ms: int = 0
     """The backlogs cover every write that is this much older than the report. It is set only under a lag limit."""
+    is_catching_up: bool = False
+    """Whether the region turns clients away, because it has not caught up since it was out of service."""
+    behind: str = ""
+    """What the region lacks since it was out of service, as a sentence. It is empty if the region is current."""
 
     def has_majority(self) -> bool:
         """Returns whether the reporting region and the regions that answered its probes form a majority."""
@@ -122,6 +126,8 @@ class Outlook:
                 probe.arrears,
                 probe.healing,
                 report.lease_ms,
+                report.is_catching_up,
+                bool(report.behind),
             )
             for report in self.reports
             for probe in report.observations
