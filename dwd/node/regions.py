@@ -110,9 +110,7 @@ class NodeRegions:
         workers: WorkerRunner,
     ) -> None:
         meta, clock = objects.meta, objects.clock
-        self._view = meta.view
-        self._workers, self._tasks = workers, tasks
-        self._first_check = objects.regions.first_check = asyncio.Event()
+        self._view, self._workers, self._tasks = meta.view, workers, tasks
         self._watermarks = watermarks = Watermarks(meta=meta, links=links, clock=clock)
         purged = GuardedLinks(links, watermarks.require_purged, clock)
         current = GuardedLinks(links, watermarks.require_current, clock)
@@ -166,6 +164,7 @@ class NodeRegions:
     ) -> None:
         """Builds the workers and request handlers that the admin API does not use."""
         meta, clock, sender = objects.meta, objects.clock, self.context.sender
+        self._first_check = objects.regions.first_check = asyncio.Event()
         confirmed = self._watermarks.require_confirmed
         self._resolver = Resolver(objects, self.context.webhooks, self._watermarks.require_caught_up)
         self._account_receiver = AccountReceiver(
