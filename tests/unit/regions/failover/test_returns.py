@@ -8,8 +8,10 @@ from itertools import permutations
 import pytest
 
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.features.upgrade.regions.core.claims import list_takeover_regions
 from dwd.regions.failover.core import returns
-from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.reports import Arrears, Observation, Outlook, RegionReport
 from dwd.regions.failover.core.return_text import describe_return
 from dwd.regions.failover.core.returns import Count, PeerAnswer, Phase, Return, ReturnStatus
 
@@ -117,6 +119,18 @@ def test_description_says_what_remains_and_how_to_override(state, ending):
     assert "it lacks up to 30 changes" in text
     assert ending in text
     assert text.endswith("run `dwctl region undrain eu --force` in eu")
+
+
+@pytest.mark.parametrize(("is_catching_up", "names"), [(False, ["us"]), (True, [])])
+def test_upgrade_sends_no_clients_to_a_region_that_is_catching_up(is_catching_up, names):
+    eu, us = Region(number=1, name="eu"), Region(number=2, name="us")
+    federation = Federation(own=eu, charter=FederationConfig(identity="f", revision=1, regions=(eu, us)))
+    reports = (
+        RegionReport(region=1, at_unix_ms=START, observations=(Observation(region=2),)),
+        RegionReport(region=2, at_unix_ms=START, observations=(Observation(region=1),), is_catching_up=is_catching_up),
+    )
+    matrix = Matrix(federation, Outlook(now_unix_ms=START, reports=reports))
+    assert [region.name for region in list_takeover_regions(matrix, eu)] == names
 
 
 class Model:

@@ -126,5 +126,6 @@ def list_takeover_regions(matrix: Matrix, region: Region) -> list[Region]:
     if not matrix.reports:
         return []
     lost = matrix.list_unreachable()
-    others = matrix.federation.charter.rank_failover_targets(region)
+    ranked = matrix.federation.charter.rank_failover_targets(region)
+    others = [peer for peer in ranked if not matrix.is_catching_up(peer)]
     return [peer for peer in others if has_clients(peer) and peer.state is RegionState.ACTIVE and peer.name not in lost]
