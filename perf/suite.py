@@ -63,6 +63,7 @@ QUICK = {
     "upgrade": "--nodes 3 --only second",
     "regions": "--quick",
     "long_link": "--quick",
+    "readiness": "--buckets 200",
     "backup": "--large 16 --small 3_000 --no-small-peers",
     "abusive_clients": "--quick",
     "slow_clients": "--downloads 600 --uploads 150 --seconds 8 --ramp 3 --rest 0",

@@ -55,7 +55,9 @@ def main() -> int:
     parser.add_argument("--buckets", type=int, default=1_000)
     buckets = parser.parse_args().buckets
     with tempfile.TemporaryDirectory() as root, federation(Path(root), nodes=1) as world:
+        began = time.monotonic()
         fill(world, buckets)
+        print(f"filled and replicated in {time.monotonic() - began:.0f} s")
         for number in range(1, CHECKS_MAX + 1):
             seconds, is_ready = time_check(world)
             print(f"check {number} of {buckets:,} new buckets: {seconds:.1f} s, {'ready' if is_ready else 'not ready'}")

@@ -37,6 +37,10 @@ REPEAT_SECONDS = 0.5
 """How long a round goes on repeating buckets that have a valid success."""
 REPEAT_BUCKET_MS = HOUR_MS
 """The age at which a bucket is due again, unless the asker wants everything tried now."""
+TURN_VERSIONS_MIN, TURN_VERSIONS_MAX = 30, 3_000
+"""How many versions a bucket's turn searches for samples."""
+URGENT_VERSIONS = 30_000
+"""The versions that the buckets without a valid success search together, so that many of them fit into a round."""
 REQUESTS_PER_TIERED_BUCKET = 8
 """What is reserved for a bucket's samples in one tier. The unused part is returned."""
 
@@ -157,16 +161,18 @@ class TrialRunner:
         last_start = state.at(NEW_BUCKETS_SHARE)
         last_repeat = min(last_start, self._clock.monotonic() + REPEAT_SECONDS)
 
-        async def attempt(turn: tuple[str, float]) -> None:
-            name, begin_by = turn
+        async def attempt(turn: tuple[str, float, int]) -> None:
+            name, begin_by, versions = turn
             if self._clock.monotonic() < begin_by:
                 bucket, last = survey.buckets[name], state.last.buckets.get(name, BucketResult())
                 if result := await reader.try_bucket(
-                    bucket, survey.stocks[name], last, deadline=state.at(BUCKETS_SHARE)
+                    bucket, survey.stocks[name], last, versions=versions, deadline=state.at(BUCKETS_SHARE)
                 ):
                     state.buckets[name] = result
 
-        turns = [*((name, last_start) for name in urgent), *((name, last_repeat) for name in due)]
+        share = min(TURN_VERSIONS_MAX, max(TURN_VERSIONS_MIN, URGENT_VERSIONS // max(1, len(urgent))))
+        turns = [(name, last_start, share) for name in urgent]
+        turns += ((name, last_repeat, TURN_VERSIONS_MAX) for name in due)
         await for_each_concurrent(turns, attempt, at_once=AT_ONCE)
         state.unused_requests += reader.requests
         state.is_budget_spent |= reader.is_budget_spent

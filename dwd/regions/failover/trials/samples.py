@@ -18,7 +18,7 @@ from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.units import KIB
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.core.control.rows import BucketRow, Standing
-from dwd.meta.core.shard.queries import GetObject, HeadObject, ListVersions, ObjectAnswer
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetObject, HeadObject, ListVersions, ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock
 from dwd.net.keys.vault import is_in_vault
 from dwd.objects.at_rest import Unsealer, object_encryption
@@ -29,8 +29,6 @@ from dwd.objects.read import Reader
 from dwd.regions.failover.core.trial_results import BucketResult, Stock
 
 SAMPLE_BYTES = 4 * KIB
-PAGES_MAX = 3
-"""How many pages of 1,000 versions one turn searches for samples. The next turn continues after them."""
 PROBLEM_CHARACTERS_MAX = 400
 
 
@@ -51,9 +49,12 @@ class SampleReader:
         self.is_budget_spent = False
 
     async def try_bucket(
-        self, bucket: BucketRow, stock: Stock, last: BucketResult, *, deadline: float
+        self, bucket: BucketRow, stock: Stock, last: BucketResult, *, versions: int, deadline: float
     ) -> BucketResult | None:
-        """Returns the bucket's new result, or None if the budget did not suffice."""
+        """Returns the bucket's new result, or None if the budget did not suffice.
+
+        The samples come from the next `versions` versions after those that the last turn searched.
+        """
         clock = self._context.clock
         result = BucketResult(at_unix_ms=clock.unix_ms(), contents=stock.contents, after_key=last.after_key)
         key, version = last.failed_key, last.failed_version
@@ -62,7 +63,7 @@ class SampleReader:
                 if key and not await self._read(bucket, key, version, deadline):
                     return None
                 key, version = "", 0
-                samples, after_key = await self._choose_samples(bucket.name, last.after_key, deadline)
+                samples, after_key = await self._choose_samples(bucket.name, last.after_key, versions, deadline)
                 for sample in samples:
                     key, version = sample.key, sample.version
                     await self._read(bucket, key, version, deadline)
@@ -76,11 +77,13 @@ class SampleReader:
             return replace(result, problem=problem, failed_key=key, failed_version=version)
         return replace(result, after_key=after_key)
 
-    async def _choose_samples(self, bucket: str, after_key: str, deadline: float) -> tuple[list[ObjectRow], str]:
+    async def _choose_samples(
+        self, bucket: str, after_key: str, versions: int, deadline: float
+    ) -> tuple[list[ObjectRow], str]:
         """Returns a random version of each kind, and the key after which to continue. It wraps around at the end."""
         kinds, start = defaultdict[object, list[ObjectRow]](list), after_key
-        for _ in range(PAGES_MAX):
-            query = ListVersions(bucket=bucket, after_key=after_key)
+        while versions > 0:
+            query = ListVersions(bucket=bucket, after_key=after_key, limit=min(versions, QUERY_PAGE_MAX))
             page = await self._context.meta.list_versions(query, deadline=deadline)
             for row in page.versions:
                 if not row.marker:
@@ -89,6 +92,8 @@ class SampleReader:
             after_key = page.next_key if page.truncated else ""
             if not after_key and (kinds or not start):
                 break
+            versions -= len(page.versions) or (query.limit if after_key else 0)
+            start = after_key and start
         return [secrets.choice(rows) for rows in kinds.values()], after_key
 
     async def _read(self, bucket: BucketRow, key: str, version: int, deadline: float) -> bool:

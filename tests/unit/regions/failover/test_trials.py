@@ -120,7 +120,7 @@ async def test_emptied_tier_is_noticed_although_no_sample_is_in_it(standby):
     await standby.archive("cold")
     for key in await standby.site.keys_there():
         await standby.site.there.delete(ADMIN, "cold", key, deadline=soon())
-    with patch.object(samples, "PAGES_MAX", 0):
+    with patch.object(runner, "TURN_VERSIONS_MAX", 0):
         assert "lists none of the blocks" in (await standby.list_problems())[0]
 
 
@@ -206,6 +206,18 @@ async def test_buckets_take_turns_and_are_unknown_until_then(standby):
     with patch.object(runner, "NEW_BUCKETS_SHARE", 0):
         await standby.put("first", bucket="bkt")
         assert [gap.buckets for gap in (await standby.run()).gaps] == [{"bkt"}]
+
+
+async def test_turns_continue_through_a_bucket_and_wrap_around(standby):
+    for key in "abc":
+        await standby.put(key, b"x")
+    with (
+        patch.object(runner, "TURN_VERSIONS_MAX", 1),
+        patch.object(samples, "GetObject", wraps=samples.GetObject) as reads,
+    ):
+        for _ in range(4):
+            await standby.run()
+    assert [call.kwargs["key"] for call in reads.call_args_list] == list("abca")
 
 
 def test_old_success_is_a_gap_and_ages_are_stated():
