@@ -32,6 +32,7 @@ ONE_NODE_WRITES = _gate(22, "One of two nodes can store new objects while the ot
 FALLBACK_ENDPOINTS = _gate(22, "Regions reach each other through nodes that are not endpoints.")
 PENDING_CHANGES = _gate(22, "Shards list the changes that another region lacks.")
 RETURNS = _gate(22, "A region that was out of service takes clients only once it has caught up.")
+READINESS_TRIALS = _gate(22, "The budget of requests for readiness trials can be set.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 
 # Series 1.4

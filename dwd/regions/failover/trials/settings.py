@@ -8,7 +8,7 @@ TRIAL_BUDGET = Setting(
     name="regions.trial_budget",
     kind=Whole(least=0, most=10**7, unit="requests"),
     default=3_000,
-    since=gates.REPLICATED_RECORDS,
+    since=gates.READINESS_TRIALS,
     affects=(
         "How many requests an hour this region may send to remote tiers and Vault, to try whether it could take over "
         "from another region. Samples of buckets use at most half. What cannot be tried within the budget becomes "
