@@ -746,7 +746,7 @@ groups:
       severity: warning
     annotations:
       summary: Region {{ $labels.region }} is not ready for a failover
-      description: It lacks buckets, a majority, configuration, space or protection to replace another region. After a failover, clients may miss objects or events, and backups or alerts may stop.
+      description: It fails to read or write, or lacks buckets, a majority, configuration, space or protection. After a failover, clients may miss objects or events, and backups or alerts may stop.
       command: dwctl failover readiness --to {{ $labels.region }}
       runbook: docs/how-to/failover.md#fail-over-a-region
   - alert: ConflictsWaiting

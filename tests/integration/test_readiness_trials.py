@@ -30,6 +30,10 @@ def test_standby_is_ready_only_while_its_vault_answers(tmp_path):
         world.arrives("us", "shop", "a", body)
         assert check() == (0, [])
 
+        (loss,) = run("eu", "failover readiness eu")["losses"]
+        assert loss["trials"].startswith("us last tried reads and writes")
+        assert "trial_age_seconds" in loss
+
         secret.write_text(vault.key)
         run("us", f"keyring vault pay {vault.endpoint} --key transit/dwd --secret-file {secret}")
         until("both regions have the key", lambda: check() == (0, []))

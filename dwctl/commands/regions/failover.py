@@ -83,7 +83,7 @@ def readiness(
     """Show what a region would lack after a failover, and how to fix it.
 
     It judges the federation as it is now, without the lost region: each bucket, the majority, and the protection of
-    the region that takes over.
+    the region that takes over. That region also reads samples and writes a probe, which changes no data.
     """
     report = client.ask(client.failovers.ShowReadiness, client.failover_pb.ShowReadinessRequest(source=name, target=to))
     lines = ["ready for failover" if report.ready else "not ready for failover"]
@@ -202,6 +202,8 @@ def _format_loss(loss: failover_pb2.RegionLoss) -> Iterator[str]:
     """Yields the failover's commands, and the outcome of each bucket that does not simply keep serving."""
     yield f"if {loss.source} is lost: {loss.failover or f'it is already failed over, and {loss.target} is judged'}"
     yield from (f"  in {loss.target}: {command}" for command in loss.commands)
+    if loss.trials:
+        yield f"  {loss.trials}"
     notable = [bucket for bucket in loss.buckets if bucket.reasons or bucket.served_by != loss.target]
     for bucket in notable:
         elsewhere = [f"only {bucket.served_by} has it all"] if bucket.served_by not in {"", loss.target} else []

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -59,6 +59,13 @@ _WARNINGS = gauge(
     "dwd.failover.readiness.warnings",
     "Reasons why a region is not ready to take over from another",
     "{finding}",
+    labels=("region",),
+    needed_by=Audience.ON_CALL,
+)
+_TRIAL_AGE = gauge(
+    "dwd.failover.readiness.trial_age",
+    "Time since a region last tried to read and write without the others",
+    "s",
     labels=("region",),
     needed_by=Audience.ON_CALL,
 )
@@ -127,6 +134,8 @@ class ReadinessMonitor:
         self._meta, self._links, self._read_matrix, self._clock = meta, links, read_matrix, clock
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
+        self._tried_at: dict[str, float] = {}
+        """The monotonic time of each region's last trials, as of the check in `_warnings`."""
         self._checks_started = self._check_in_gauge = 0
         self._storing = asyncio.Lock()
         self._check_stored: dict[str, int] = {}
@@ -143,15 +152,18 @@ class ReadinessMonitor:
         links.serve(AskInventory, self._serve_inventory)
 
     def export_gauge(self) -> Callable[[], None]:
-        """Registers the warnings gauge, and returns a function that unregisters it."""
-        return _WARNINGS.watch(self._read_gauge)
+        """Registers the gauges, and returns a function that unregisters them."""
+        stack = ExitStack()
+        stack.callback(_WARNINGS.watch(self._read_gauge))
+        stack.callback(_TRIAL_AGE.watch(self._read_trial_ages))
+        return stack.close
 
     async def work(self) -> Progress:
         """Checks the failover readiness of all data regions, if this node leads the control group."""
         if self.collect and has_peer_data_region(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
             await self.check(trial_age_ms_max=RECENT_TRIALS_MS)
         else:
-            self._warnings = {}
+            self._warnings, self._tried_at = {}, {}
         return Progress.IDLE
 
     async def check(
@@ -178,6 +190,11 @@ class ReadinessMonitor:
             self._check_in_gauge = number
             counts = Counter(finding.target for finding in report.findings if finding.is_warning)
             self._warnings = {region.name: counts[region.name] for region in responses}
+            self._tried_at = {
+                name: self._clock.monotonic() - facts.trials.newest_ms / 1000
+                for name, facts in _collect_facts(responses).items()
+                if facts.trials and facts.trials.newest_ms is not None
+            }
         for region, response in responses.items():
             if region != own and response.inventory and not response.error_code:
                 with suppress(DwError):  # the findings hold without the copy, and the next check stores it
@@ -447,6 +464,10 @@ class ReadinessMonitor:
     def _read_gauge(self) -> Reading:
         counts = self._warnings if self._meta.leads(CONTROL_GROUP) else {}
         return [(count, {"region": name}) for name, count in counts.items()]
+
+    def _read_trial_ages(self) -> Reading:
+        times = self._tried_at if self._meta.leads(CONTROL_GROUP) else {}
+        return [(round(self._clock.monotonic() - at), {"region": name}) for name, at in times.items()]
 
 
 def has_peer_data_region(federation: Federation | None) -> bool:

@@ -21,7 +21,9 @@ from dwd.pb.admin.v1 import failover_pb2_grpc
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.region_loss import LossReport
+from dwd.regions.failover.core.trial_results import describe_age
 from dwd.regions.failover.lag_limit import require_lag_limit_support
+from dwd.regions.failover.readiness import RECENT_TRIALS_MS
 from dwd.regions.failover.waivers import override_catch_up, waive_refused_changes
 
 BUCKETS_LISTED_MAX = 3_000
@@ -42,7 +44,8 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         """Lists what each data region would lack after a failover."""
         if (monitor := self._context.regions.failover.readiness) is None:
             raise InvariantViolation("the node has no readiness monitor")
-        report = await monitor.check(request.source, request.target)
+        age_ms_max = RECENT_TRIALS_MS if request.accept_recent_trials else 0
+        report = await monitor.check(request.source, request.target, trial_age_ms_max=age_ms_max)
         reply = pb.ShowReadinessReply(ready=report.is_ready, not_compared=report.not_compared)
         for finding in report.findings:
             reply.findings.add(
@@ -124,6 +127,10 @@ def _describe_loss(loss: LossReport, buckets_max: int) -> pb.RegionLoss:
         commands=loss.failover.commands,
         buckets_omitted=max(0, len(buckets) - buckets_max),
     )
+    if loss.has_target_reported:
+        reply.trials = describe_age(loss.target, loss.trials)
+    if (trials := loss.trials) and trials.newest_ms is not None and trials.oldest_ms is not None:
+        reply.trial_age_seconds, reply.oldest_trial_age_seconds = trials.newest_ms / 1000, trials.oldest_ms / 1000
     for bucket in buckets[:buckets_max]:
         verdict = bucket.verdict
         reply.buckets.add(

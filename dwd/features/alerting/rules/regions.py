@@ -98,13 +98,18 @@ RULES = (
     Rule(
         name="FailoverNotReady",
         condition=Threshold(
-            build_gauge_signal("dwd.failover.readiness.warnings", "region", of_leader=True), says="Warnings: {value}"
+            build_gauge_signal("dwd.failover.readiness.warnings", "region", of_leader=True),
+            says="Warnings: {value}",
+            detail=(
+                build_gauge_signal("dwd.failover.readiness.trial_age", "region", unit=Unit.SECONDS, of_leader=True),
+                "It last tried reads and writes {value} ago",
+            ),
         ),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
         summary="Region {region} is not ready for a failover",
-        meaning="It lacks buckets, a majority, configuration, space or protection to replace another region.",
+        meaning="It fails to read or write, or lacks buckets, a majority, configuration, space or protection.",
         impact="After a failover, clients may miss objects or events, and backups or alerts may stop.",
         diagnosis="List the findings.",
         command="dwctl failover readiness --to {region}",

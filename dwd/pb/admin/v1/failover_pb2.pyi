@@ -173,19 +173,23 @@ class ShowReadinessRequest(_message.Message):
 
     SOURCE_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
+    ACCEPT_RECENT_TRIALS_FIELD_NUMBER: _builtins.int
     source: _builtins.str
     """The region that would be lost. Empty means each data region."""
     target: _builtins.str
     """The region that would take over. Empty means each data region."""
+    accept_recent_trials: _builtins.bool
+    """Whether trials that succeeded in the last four minutes suffice. Otherwise the regions repeat them now."""
     def __init__(
         self,
         *,
         source: _builtins.str = ...,
         target: _builtins.str = ...,
+        accept_recent_trials: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_recent_trials", b"accept_recent_trials", "source", b"source", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -285,12 +289,21 @@ class RegionLoss(_message.Message):
     COMMANDS_FIELD_NUMBER: _builtins.int
     BUCKETS_FIELD_NUMBER: _builtins.int
     BUCKETS_OMITTED_FIELD_NUMBER: _builtins.int
+    TRIALS_FIELD_NUMBER: _builtins.int
+    TRIAL_AGE_SECONDS_FIELD_NUMBER: _builtins.int
+    OLDEST_TRIAL_AGE_SECONDS_FIELD_NUMBER: _builtins.int
     source: _builtins.str
     target: _builtins.str
     failover: _builtins.str
     """Whether and how the surviving regions can agree on the failover. Empty if it is done."""
     buckets_omitted: _builtins.int
     """The number of buckets that did not fit. None is worse than the last one listed."""
+    trials: _builtins.str
+    """When `target` last tried reads and writes, as a sentence. Empty if it has not reported."""
+    trial_age_seconds: _builtins.float
+    """The age of its newest trial, in seconds. Absent if it has none."""
+    oldest_trial_age_seconds: _builtins.float
+    """The age of the oldest trial whose result was used, in seconds."""
     @_builtins.property
     def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The commands that fail over, to run in `target`. Empty if that is impossible or done."""
@@ -308,12 +321,22 @@ class RegionLoss(_message.Message):
         commands: _abc.Iterable[_builtins.str] | None = ...,
         buckets: _abc.Iterable[Global___BucketOutcome] | None = ...,
         buckets_omitted: _builtins.int = ...,
+        trials: _builtins.str = ...,
+        trial_age_seconds: _builtins.float | None = ...,
+        oldest_trial_age_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_oldest_trial_age_seconds", b"_oldest_trial_age_seconds", "_trial_age_seconds", b"_trial_age_seconds", "oldest_trial_age_seconds", b"oldest_trial_age_seconds", "trial_age_seconds", b"trial_age_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "buckets_omitted", b"buckets_omitted", "commands", b"commands", "failover", b"failover", "source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_oldest_trial_age_seconds", b"_oldest_trial_age_seconds", "_trial_age_seconds", b"_trial_age_seconds", "buckets", b"buckets", "buckets_omitted", b"buckets_omitted", "commands", b"commands", "failover", b"failover", "oldest_trial_age_seconds", b"oldest_trial_age_seconds", "source", b"source", "target", b"target", "trial_age_seconds", b"trial_age_seconds", "trials", b"trials"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__oldest_trial_age_seconds: _TypeAlias = _typing.Literal["oldest_trial_age_seconds"]  # noqa: Y015
+    _WhichOneofArgType__oldest_trial_age_seconds: _TypeAlias = _typing.Literal["_oldest_trial_age_seconds", b"_oldest_trial_age_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__trial_age_seconds: _TypeAlias = _typing.Literal["trial_age_seconds"]  # noqa: Y015
+    _WhichOneofArgType__trial_age_seconds: _TypeAlias = _typing.Literal["_trial_age_seconds", b"_trial_age_seconds"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__oldest_trial_age_seconds) -> _WhichOneofReturnType__oldest_trial_age_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__trial_age_seconds) -> _WhichOneofReturnType__trial_age_seconds | None: ...
 
 Global___RegionLoss: _TypeAlias = RegionLoss  # noqa: Y015
 

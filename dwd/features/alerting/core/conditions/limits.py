@@ -7,7 +7,7 @@ in which `{value}` stands for the observed number.
 from __future__ import annotations
 
 import operator
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from enum import StrEnum
 
@@ -41,6 +41,12 @@ class Threshold(SignalCondition):
     comparison: Is = Is.ABOVE
     bound: float = 0
     says: str = ""
+    detail: tuple[Signal, str] | None = None
+    """A second signal with the same labels, and its template. It adds a sentence, and decides nothing."""
+
+    def needs(self) -> tuple[Need, ...]:
+        """Returns the metric queries of the signal and the detail."""
+        return (self.signal.build_query(), *([self.detail[0].build_query()] if self.detail else []))
 
     @property
     def limit(self) -> float | None:
@@ -54,6 +60,8 @@ class Threshold(SignalCondition):
         values = self.signal.get_latest_values(readings)
         beyond = {labels: value for labels, value in values.items() if self.comparison.compare(value, self.bound)}
         instances = _make_instances(beyond, self.says, self.signal.unit, self.limit)
+        if self.detail:
+            instances = _add_detail(instances, *self.detail, readings)
         return self.signal.build_result(readings, instances, values.keys() - beyond.keys())
 
     def __str__(self) -> str:
@@ -129,6 +137,16 @@ class Ratio:
     def __str__(self) -> str:
         enough = f", which is at least {self.whole.unit.format_value(self.whole_min)}" if self.whole_min > 1 else ""
         return f"{self.part} is {self.comparison.words} {Unit.SHARE.format_value(self.bound)} of {self.whole}{enough}"
+
+
+def _add_detail(instances: Iterable[Instance], signal: Signal, says: str, readings: Readings) -> Iterator[Instance]:
+    values = signal.get_latest_values(readings)
+    for instance in instances:
+        if instance.labels in values:
+            sentence = says.format(value=signal.unit.format_value(values[instance.labels]))
+            yield replace(instance, explanation=f"{instance.explanation} {sentence}.")
+        else:
+            yield instance
 
 
 def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:

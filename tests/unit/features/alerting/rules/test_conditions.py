@@ -226,6 +226,15 @@ async def test_slow_conditions_are_judged_seldom_and_the_others_share_a_call(wat
     assert sum(span == NOW for _, span in watched.history.asked) == 30
 
 
+async def test_readiness_alert_states_the_age_of_the_last_trials(watched: Watched) -> None:
+    for region in ("us", "ap"):
+        watched.history.set("dwd.failover.readiness.warnings", 2, region=region)
+    watched.history.set("dwd.failover.readiness.trial_age", 180, region="us")
+    await watched.wait(SETTLE_SECONDS + 10)
+    explanations = {each.explanation for each in (await watched.judge("FailoverNotReady")).instances}
+    assert explanations == {"Warnings: 2.", "Warnings: 2. It last tried reads and writes 3 min ago."}
+
+
 async def test_other_rules_are_judged_when_one_has_a_bug(watched: Watched) -> None:
     watched.kill("n2")
     broken = replace(RULE["NodeDown"], name="Broken", condition=Threshold(MEMBER_DOWN, says="{typo}"))
