@@ -37,7 +37,9 @@ def main(region: str, other: str, patience: str = "2m") -> None:
     if holds(other, f"region/{region}=unhealthy"):  # not just degraded, or unreachable only from here
         dwctl(other, "failover", "region", region, "--to", other, "--unplanned", "--reason", "region lost", "--yes")
         record = dwctl(other, "failover", "history")["failovers"][0]
-        print(json.dumps({name: record[name] for name in ("rto_seconds", "rpo_seconds", "changes_at_risk")}))
+        print(
+            json.dumps({name: record[name] for name in ("rto_seconds", "rpo_seconds", "changes_at_risk", "loss_basis")})
+        )
 
 
 if __name__ == "__main__":

@@ -216,14 +216,16 @@ def _format_loss(loss: failover_pb2.RegionLoss) -> Iterator[str]:
 
 
 def _format_failover_row(record: failover_pb2.FailoverInfo) -> tuple[str, ...]:
-    no_estimate = record.at_least and not record.changes_at_risk  # a lower bound of zero says nothing
-    known, bound = record.HasField("rpo_seconds") and not no_estimate, "at least " if record.at_least else ""
-    remark = " (returned)" if record.returned_unix_ms else ", not yet known" if record.at_least else ""
+    no_estimate = record.at_least and not record.changes_at_risk  # later writes may be lost
+    known = record.HasField("rpo_seconds") and not no_estimate
+    bound = "about " if record.at_least else "at most " if record.loss_basis == "upper bound" else ""
+    remark = (" (estimate)" if record.at_least else "") + (" (returned)" if record.returned_unix_ms else "")
+    unknown = "not known (returned)" if record.returned_unix_ms else "not yet known"
     return (
         *(format_utc(record.began_unix_ms), record.manner, record.source, record.target or "-", record.outcome),
         format_duration(record.rto_seconds) if record.HasField("rto_seconds") else "-",
         bound + format_duration(record.rpo_seconds) if known else "-",
-        "not yet known" if no_estimate else f"{bound}{record.changes_at_risk if known else '-'}{remark}",
+        unknown if no_estimate else f"{bound}{record.changes_at_risk if known else '-'}{remark}",
         record.by,
         record.reason or "-",
     )

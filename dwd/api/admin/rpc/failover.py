@@ -185,6 +185,8 @@ def _describe_failover(config: FederationConfig, record: Failover) -> pb.Failove
         changes_at_risk=0 if risk is None else risk.operations,
         bytes_at_risk=0 if risk is None else risk.bytes,
         at_least=risk is not None and not record.is_risk_known,
+        loss_basis=record.loss_basis.value,
+        oldest_at_risk_unix_ms=0 if risk is None else risk.oldest_unix_ms,
         returned_unix_ms=record.returned_unix_ms,
     )
 
@@ -194,6 +196,7 @@ def _describe_local_failover(entry: Entry) -> pb.FailoverInfo:
     return pb.FailoverInfo(
         name=job_name(JobId(entry.job)),
         manner=entry.manner,
+        loss_basis="exact",
         source=entry.subject,
         target=", ".join(entry.targets),
         outcome=entry.outcome,

@@ -122,8 +122,9 @@ class CutRegion:
         await scratch.run_dev_command("resume", "east")
         await scratch.run_dev_command("link", "heal")
         await drill.note("the links were restored")
-        estimate = (await in_west("failover", "history"))["failovers"][0]["changes_at_risk"]
-        evidence = f"at least {estimate} changes were reported at risk; {lost} objects were missing"
+        record = (await in_west("failover", "history"))["failovers"][0]
+        estimate, basis = record["changes_at_risk"], record["loss_basis"]
+        evidence = f"{estimate} changes were reported at risk ({basis}); {lost} objects were missing"
         drill.check("the estimate warned of the loss", estimate > 0, evidence)
         await drill.poll_until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
         await probes.verify_objects(west, "the missing objects reach west once east returns")

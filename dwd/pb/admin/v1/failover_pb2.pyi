@@ -410,6 +410,8 @@ class FailoverInfo(_message.Message):
     RETURNED_UNIX_MS_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     AT_LEAST_FIELD_NUMBER: _builtins.int
+    LOSS_BASIS_FIELD_NUMBER: _builtins.int
+    OLDEST_AT_RISK_UNIX_MS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the failover, usually its job. Between regions, it is prefixed with the region that ran the failover."""
     manner: _builtins.str
@@ -436,9 +438,13 @@ class FailoverInfo(_message.Message):
     interruption of any group.
     """
     at_least: _builtins.bool
-    """True if the RPO and the data at risk are lower bounds from the source's last report. They are corrected when the
-    source returns.
+    """True if the RPO and the data at risk are estimates from the source's last report. Despite the name, they may be too
+    high or too low. They are corrected when the source returns.
     """
+    loss_basis: _builtins.str
+    """What the RPO and the data at risk are: "exact", "upper bound", "estimate" or "unknown"."""
+    oldest_at_risk_unix_ms: _builtins.int
+    """When the oldest change at risk was made, if the figures are exact. The newest was made `rpo_seconds` later."""
     def __init__(
         self,
         *,
@@ -457,10 +463,12 @@ class FailoverInfo(_message.Message):
         returned_unix_ms: _builtins.int = ...,
         groups: _builtins.int = ...,
         at_least: _builtins.bool = ...,
+        loss_basis: _builtins.str = ...,
+        oldest_at_risk_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "at_least", b"at_least", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "groups", b"groups", "manner", b"manner", "name", b"name", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "at_least", b"at_least", "began_unix_ms", b"began_unix_ms", "by", b"by", "bytes_at_risk", b"bytes_at_risk", "changes_at_risk", b"changes_at_risk", "groups", b"groups", "loss_basis", b"loss_basis", "manner", b"manner", "name", b"name", "oldest_at_risk_unix_ms", b"oldest_at_risk_unix_ms", "outcome", b"outcome", "reason", b"reason", "returned_unix_ms", b"returned_unix_ms", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "source", b"source", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015
