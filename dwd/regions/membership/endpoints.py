@@ -44,6 +44,7 @@ Ping = Callable[[str, float], Awaitable[bool]]
 class _Endpoint:
     """What this node knows of one endpoint. Times are monotonic seconds."""
 
+    is_fallback: bool = False
     avoided_until: float = -math.inf
     next_ping_at: float = -math.inf
     """The earliest time for another ping. It is infinite while a ping is outstanding."""
@@ -73,20 +74,21 @@ class EndpointSelector:
         """Prefers the region's other endpoints for this long."""
         self._endpoints[address].avoided_until = self._clock.monotonic() + seconds
 
+    def add_fallbacks(self, addresses: Sequence[str], fallbacks: Sequence[str]) -> list[str]:
+        """Returns both as one list for `try_in_turn`, which tries a fallback only after all that are not silent."""
+        for address in (combined := [*addresses, *fallbacks]):
+            self._endpoints[address].is_fallback = address not in addresses
+        return combined
+
     async def try_in_turn(
-        self,
-        addresses: Sequence[str],
-        attempt: Callable[[str], Awaitable[T | None]],
-        ping: Ping,
-        fallbacks: Sequence[str] = (),
+        self, addresses: Sequence[str], attempt: Callable[[str], Awaitable[T | None]], ping: Ping
     ) -> T | None:
         """Runs `attempt` on one endpoint after another, and returns the first result that is not None.
 
         The next attempt starts when the previous one returns None, or when its endpoint goes silent. Returns None once
-        every endpoint has failed or is silent. `fallbacks` come after all `addresses` that are not silent. Raises
-        whatever `attempt` raises.
+        every endpoint has failed or is silent. Raises whatever `attempt` raises.
         """
-        if len(addresses) == 1 and not fallbacks:
+        if len(addresses) == 1:
             return await attempt(addresses[0])
         try:
             async with asyncio.TaskGroup() as group:
@@ -98,7 +100,7 @@ class EndpointSelector:
                 def start(address: str) -> None:
                     running[group.create_task(run(address))] = address
 
-                result = await self._wait_for_result([*addresses, *fallbacks], fallbacks, start, running, ping)
+                result = await self._wait_for_result(addresses, start, running, ping)
                 for task in running:
                     task.cancel()
         except BaseExceptionGroup as failures:
@@ -108,12 +110,12 @@ class EndpointSelector:
     async def _wait_for_result(
         self,
         addresses: Sequence[str],
-        fallbacks: Sequence[str],
         start: Callable[[str], None],
         running: dict[asyncio.Task[T | None], str],
         ping: Ping,
     ) -> T | None:
         self._rotation_count += 1
+        fallbacks = [address for address in addresses if self._endpoints[address].is_fallback]
         untried = [*self._rotate([each for each in addresses if each not in fallbacks]), *self._rotate(fallbacks)]
         if self._find_silent(addresses):  # no request goes there, so only a ping can notice its return
             self._ping_all(addresses, ping)

@@ -247,7 +247,8 @@ class GrpcLinks:
             failures.append(f"{address}: {reason}")
             return None
 
-        answer = await self._endpoints.try_in_turn(addresses, ask_endpoint, partial(self._ping, region), fallbacks)
+        candidates = self._endpoints.add_fallbacks(addresses, fallbacks)
+        answer = await self._endpoints.try_in_turn(candidates, ask_endpoint, partial(self._ping, region))
         if answer is not None:
             reply: A = decode_value(reply_type_of(type(request)), answer)
             return reply
@@ -307,16 +308,16 @@ class GrpcLinks:
 
     async def _rank_for_stream(self, region: Region) -> Sequence[str]:
         """Returns the region's addresses, starting with one that answers now. A stream cannot be repeated elsewhere."""
-        addresses, fallbacks = self.list_configured_addresses(region), self.list_fallbacks(region)
+        addresses = self._endpoints.add_fallbacks(self.list_configured_addresses(region), self.list_fallbacks(region))
         ping = partial(self._ping, region)
-        if len(addresses) == 1 and not fallbacks:
+        if len(addresses) == 1:
             return addresses
 
         async def check(address: str) -> str | None:
             return address if await ping(address, KNOCK_SECONDS) else None
 
-        answering = await self._endpoints.try_in_turn(addresses, check, ping, fallbacks)
-        return sorted((*addresses, *fallbacks), key=lambda address: address != answering)
+        answering = await self._endpoints.try_in_turn(addresses, check, ping)
+        return sorted(addresses, key=lambda address: address != answering)
 
     def _reconnect(self, address: str) -> None:
         self._retire_channels([key for key in self._channels if key.address == address])
