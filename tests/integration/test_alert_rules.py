@@ -616,6 +616,7 @@ def test_region_that_cannot_catch_up_after_an_outage_raises_an_alert(alerts: Ale
     regions.s3["us"].put_object(Bucket="missed", Key="k", Body=b"x")
     processes.start(DevFolder(root=eu.root), "n1", faulty_daemon("--hurry-alerts"))
     eu.wait_healthy()
+    until("eu knows what it lacks", lambda: "lacks up to 1 change" in " ".join(eu.status()["reasons"]))
     assert "lacks up to 1 change" in alerts.obey(alerts.fires("RegionBehind", region="eu")).out
     alerts.do("region", "resume", "us")
     alerts.resolve("RegionBehind")

@@ -98,6 +98,19 @@ def test_override_ends_the_wait_for_paused_replication_for_one_return(world):
     until("eu is current", lambda: "returned" not in reasons(world, "eu"))
 
 
+def test_changes_that_will_not_arrive_do_not_keep_a_region_out(world):
+    world.bucket("only-us")
+    world.dwctl("us", "geo", "bucket", "only-us", "--regions", "us", "--yes").good()
+    world.dwctl("eu", "bucket", "quota", BUCKET, "--bytes", "1000").good()
+    world.dev("kill", "eu")
+    world.s3["us"].put_object(Bucket="only-us", Key="k", Body=BODY)
+    write(world, "us", "rejected", 1)
+    world.dev("start", "eu")
+    until("eu takes clients", lambda: probe(world, "eu") == {200})
+    assert "returned" not in reasons(world, "eu")
+    until("the rejection is shown", lambda: "rejected from us: 1" in world.dwctl("eu", "region", "health").out)
+
+
 def test_region_that_returns_alone_serves_and_gives_way_to_the_one_that_has_more(world):
     world.dwctl("us", "geo", "bandwidth", "eu", "300KB/s").good()
     world.dev("kill", "eu")

@@ -215,8 +215,8 @@ class CatchUp:
         if after.phase is not Phase.CURRENT:
             text = describe_return(after, federation, now)
             return RecordEvent(kind="region.behind", text=text, severity=Severity.WARNING)
-        seconds = max(0, now - after.began_unix_ms) / 1000
-        text = f"Region {federation.own.name} is current, {format_duration(seconds)} after it returned to service"
+        took = format_duration(max(0, now - after.began_unix_ms) / 1000)
+        text = f"Region {federation.own.name} caught up {took} after it returned, apart from any dead letters"
         return RecordEvent(kind="region.current", text=text, severity=Severity.INFO)
 
     async def _report_status(self, _asker: Region, _request: AskReturnStatus) -> ReturnStatus:
