@@ -5,7 +5,7 @@ description: |
   Until the device is retired, cancelling the run returns it to service.
 parameters:
   device: {required: true, description: "Device ID, as shown by `dwctl device list`."}
-  force: {type: boolean, description: Drain although space is short or a survival goal would be missed.}
+  force: {type: boolean, description: Drain although devices or space are short.}
   discard: {type: boolean, description: Retire the device although it still stores data.}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
@@ -15,12 +15,23 @@ steps:
     check: Devices/ListDevices
     expect: result.devices.exists_one(d, d.id.startsWith(params.device))
     keep: result.devices.filter(d, d.id.startsWith(params.device))[0].state
+  - id: plan
+    title: Check that the other devices can take the data
+    if: "!(steps.state in ['failed', 'lost'])"
+    check: Jobs/PlanJob
+    with:
+      kind: device.drain
+      force: ${{ params.force }}
+      arguments: &device
+        device: ${{ params.device }}
+    expect: params.force || !result.warnings.exists(w, w.contains('until you add a device'))
+    keep: result.lines + result.estimates + result.warnings
+    say: ${{ result.warnings }}
   - id: drain
     title: Drain the device, unless it has failed or is lost
     if: "!(steps.state in ['failed', 'lost']) && !params.force"
     do: device.drain
-    with: &device
-      device: ${{ params.device }}
+    with: *device
     undo:
       - {id: undrain, do: device.undrain, with: *device}
   - id: drain_forced

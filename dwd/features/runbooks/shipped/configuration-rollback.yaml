@@ -32,7 +32,9 @@ steps:
     check: Layouts/ShowLayout
     expect: result.epochs.exists(e, e.epoch < result.epoch && params.epoch in [0, e.epoch])
     keep: result.automatic
-    say: Layout ${{ result.epoch }} is active. The stored layouts are ${{ result.epochs.map(e, e.epoch) }}.
+    say: >-
+      Layout ${{ result.epoch }} is active. The stored layouts are ${{ result.epochs.map(e, e.epoch) }}.
+      See `dwctl layout show`, or pass layout=false to keep the layout.
   - id: manual
     title: Turn off automatic layouts
     if: params.layout && steps.automatic

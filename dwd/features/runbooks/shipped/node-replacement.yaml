@@ -1,6 +1,8 @@
 name: node-replacement
 summary: Replace an old or failed node with a new node.
-description: Join the new node first, with `dwctl node join-token` and `dwd join`. The old node is permanently removed.
+description: |
+  Join the new node first, with `dwctl node join-token` and `dwd join`. The old node is permanently removed.
+  A store of one or two nodes gains redundancy when the new node joins. Pass `force=true` to give that up again.
 parameters:
   node: {required: true, description: Node to remove.}
   successor: {required: true, description: Node that replaces it.}
