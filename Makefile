@@ -219,7 +219,7 @@ sim: $(READY) ## simulate a cluster with faults for five minutes
 ## SEEDS=1000 runs that many seeds instead
 	$(PY) -m tests.sim.run $(if $(SEEDS),--seeds $(SEEDS))
 
-SIMULATORS := regions bundles relays routes shards mirrors
+SIMULATORS := regions failovers bundles relays routes shards mirrors
 .PHONY: $(SIMULATORS:%=sim-%) $(SIMULATORS:%=mutants-%)
 $(SIMULATORS:%=sim-%): sim-%: $(READY) ## run another simulator in the same way
 ## NAME: $(SIMULATORS)

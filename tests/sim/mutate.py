@@ -27,6 +27,7 @@ RELAY_MUTANTS = Path(__file__).with_name("relays") / "mutants"
 ROUTE_MUTANTS = Path(__file__).with_name("routes") / "mutants"
 SHARD_MUTANTS = Path(__file__).with_name("shards") / "mutants"
 MIRROR_MUTANTS = Path(__file__).with_name("mirrors") / "mutants"
+FAILOVER_MUTANTS = Path(__file__).with_name("failovers") / "mutants"
 CLUSTER = "tests.sim.run"
 SIMULATORS = {
     MUTANTS: CLUSTER,
@@ -36,6 +37,7 @@ SIMULATORS = {
     ROUTE_MUTANTS: "tests.sim.routes.run",
     SHARD_MUTANTS: "tests.sim.shards.run",
     MIRROR_MUTANTS: "tests.sim.mirrors.run",
+    FAILOVER_MUTANTS: "tests.sim.failovers.run",
 }
 """The simulators. Each has its own mutants."""
 COPIED = ("dwd", "tests")
@@ -71,10 +73,12 @@ def main() -> int:
     parser.add_argument("--routes", action="store_true", help="those of routes round broken links")
     parser.add_argument("--shards", action="store_true", help="those of splits and merges")
     parser.add_argument("--mirrors", action="store_true", help="those of a sole voter and its mirror")
+    parser.add_argument("--failovers", action="store_true", help="those of failovers and quorum buckets")
     arguments = parser.parse_args()
     folder = REGION_MUTANTS if arguments.regions else BUNDLE_MUTANTS if arguments.bundles else MUTANTS
     folder = RELAY_MUTANTS if arguments.relays else SHARD_MUTANTS if arguments.shards else folder
     folder = ROUTE_MUTANTS if arguments.routes else MIRROR_MUTANTS if arguments.mirrors else folder
+    folder = FAILOVER_MUTANTS if arguments.failovers else folder
     known = {patch.stem: patch for patch in sorted(folder.glob("*.patch"))}
     unknown = sorted(set(arguments.names) - known.keys())
     if unknown:
