@@ -1047,6 +1047,18 @@ groups:
       description: The scheduled drill has not completed since it became due. It is unknown whether this recovery procedure still works.
       command: dwctl drill list
       runbook: docs/how-to/drills.md#run-a-drill
+- name: 'dwd: runbooks'
+  rules:
+  - alert: RunbookBroken
+    expr: max by (cluster, runbook) (dwd_runbooks_broken) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Runbook {{ $labels.runbook }} would no longer work
+      description: The stored runbook is invalid, or names something that is gone, such as a region, bucket or webhook. The runbook would fail when it is needed.
+      command: dwctl runbook show {{ $labels.runbook }}
+      runbook: docs/runbooks.md#scheduled-dry-runs
 - name: 'dwd: upgrades'
   rules:
   - alert: UpgradeStopped

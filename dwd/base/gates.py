@@ -33,6 +33,7 @@ FALLBACK_ENDPOINTS = _gate(22, "Regions reach each other through nodes that are 
 PENDING_CHANGES = _gate(22, "Shards list the changes that another region lacks.")
 RETURNS = _gate(22, "A region that was out of service takes clients only once it has caught up.")
 READINESS_TRIALS = _gate(22, "The budget of requests for readiness trials can be set.")
+RUNBOOK_CHECKS = _gate(22, "Stored runbooks are dry-run on a schedule.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 
 # Series 1.4

@@ -38,11 +38,18 @@ REHEARSE_SECONDS = 150.0
 def list_(client: Client, sink: Output) -> None:
     """List the built-in and stored runbooks."""
     reply = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
+    has_stored = any(runbook.is_stored for runbook in reply.runbooks)
+    columns = ("name", "does", Column(name="needs", rank=1), *(["last dry run"] if has_stored else []))
     rows = [
-        (runbook.name, runbook.summary, " ".join(p.name for p in runbook.parameters if p.required))
+        (
+            runbook.name,
+            runbook.summary,
+            " ".join(p.name for p in runbook.parameters if p.required),
+            *([_format_check(runbook)] if has_stored else []),
+        )
         for runbook in reply.runbooks
     ]
-    sink.table(table("runbooks", ("name", "does", Column(name="needs", rank=1)), rows), as_document(reply))
+    sink.table(table("runbooks", columns, rows), as_document(reply))
 
 
 @app.command(epilog="Example: dwctl runbook show region-failover --source")
@@ -70,6 +77,11 @@ def show(
     ]
     sink.table(table("parameters", ("parameter", "type", "default", "meaning"), rows), {})
     print_line("\n".join(("", *info.outline)))
+    if info.is_stored:
+        print_line(f"\nlast dry run: {_format_check(info)}")
+        for label, lines in (("problem", info.last_check.problems), ("not checked", info.last_check.unchecked)):
+            for line in lines:
+                print_line(f"  {label}: {line}")
 
 
 @app.command(epilog="Example: dwctl runbook lint ours.yaml")
@@ -228,6 +240,14 @@ def history(
         *(Column(name="by", rank=1), Column(name="outcome", rank=2)),
     )
     sink.table(table("runs", columns, map(_format_run, reply.runs)), as_document(reply))
+
+
+def _format_check(runbook: pb.RunbookInfo) -> str:
+    if not runbook.HasField("last_check"):
+        return "not yet" if runbook.is_stored else "-"
+    check = runbook.last_check
+    result = "WOULD FAIL" if check.problems else "partly checked" if check.unchecked else "passed"
+    return f"{result}, {format_duration(check.age_ms // 1000)} ago"
 
 
 def _format_run(record: pb.RunbookRun) -> tuple[str, ...]:

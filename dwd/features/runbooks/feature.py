@@ -2,14 +2,15 @@
 
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING, STATUS
-from dwd.api.plugins.feature import Feature, JobSpec, Service
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
+from dwd.features.alerting.points import ALERT_RULES
 
 _JOBS = "dwd.features.runbooks.wiring:job_kinds"
 
 FEATURE = Feature(
     name="runbooks",
-    needs=("backup",),
+    needs=("alerting", "backup"),
     services=(
         Service(
             name="Runbooks",
@@ -41,7 +42,14 @@ FEATURE = Feature(
             check_change="dwd.features.runbooks.wiring:authorize_run_change",
         ),
     ),
-    extensions=(KINDS.add("dwd.features.runbooks.kinds:KINDS"), CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES")),
+    workers=(
+        WorkerSpec("runbook.watch", "dwd.features.runbooks.wiring:build_workers", when=has_records("runbook.source")),
+    ),
+    extensions=(
+        ALERT_RULES.add("dwd.features.runbooks.alerts:SECTIONS"),
+        KINDS.add("dwd.features.runbooks.kinds:KINDS"),
+        CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES"),
+    ),
     audited_fields="step",
     audited_arguments="order runbook",
 )

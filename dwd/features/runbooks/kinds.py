@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.admin.kinds.declaration import Kind
-from dwd.meta.core.control.backup_rules import HISTORY, TEMPORARY, Saved
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Saved
 
 KINDS = (
     Kind(
@@ -16,6 +16,6 @@ KINDS = (
     Kind(
         name="runbook_runs",
         title="Runs of runbooks",
-        records={"runbook.run": HISTORY, "runbook.step": HISTORY, "runbook.order": TEMPORARY},
+        records={"runbook.run": HISTORY, "runbook.step": HISTORY, "runbook.order": TEMPORARY, "runbook.check": DERIVED},
     ),
 )

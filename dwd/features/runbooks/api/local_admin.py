@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -21,12 +21,15 @@ from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import build_method_request, list_jobs_and_methods
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
+from dwd.meta.core.control.rows import Role
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Interface, Request
 from dwd.net.pki.peers import Peer, PeerKind
 
 MAKERS_MAX = 16
+INSPECTOR = Actor(name=f"{PeerKind.BEARER.value}/(scheduled dry run)", role=Role.AUDITOR, person="")
+"""The caller of scheduled dry runs. No token has this name, so a method that looks up its caller's role refuses it."""
 
 
 def find_token_creator(view: ControlView, name: str) -> str:
@@ -121,3 +124,18 @@ class LocalAdmin:
         elif row := next((operator for operator in view.operators().operators if operator.name == name), None):
             key, expires = row.key, row.expires_unix_ms
         return Peer(kind=PeerKind(kind), name=name, node_id=None, expires_unix_ms=expires, key=key)
+
+
+class ReadOnlyAdmin(LocalAdmin):
+    """Calls only the methods that show every role the cluster's state. They are not audited."""
+
+    last_answer: Any = None
+
+    async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
+        self.last_answer = None
+        if self.verbs.methods[method].reads and calls.effect_of(method) is Effect.LOOK:
+            with suppress(PermissionDenied):
+                answer = as_document(await self._invoker.poll(self._build_call(actor, method, request)))
+                self.last_answer = answer
+                return answer
+        raise PermissionDenied("runbook.no_rights", "it needs an operator's permissions")

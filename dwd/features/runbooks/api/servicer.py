@@ -30,6 +30,7 @@ from dwd.features.runbooks.journal import Journal, Run, run_record_name
 from dwd.features.runbooks.library import load, require_compatible_syntax, shipped
 from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import run_in_pool
+from dwd.features.runbooks.watch import read_checks
 from dwd.features.runbooks.wiring import runbook_context
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.net.rpc.guard import peer_of
@@ -66,7 +67,9 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             source: self._stored_by_source.get(source) or await self._describe_stored(name, source)
             for name, source in self._store.read_local_sources().items()
         }
-        return pb.ListRunbooksReply(runbooks=[*self._shipped, *self._stored_by_source.values()])
+        reply = pb.ListRunbooksReply(runbooks=[*self._shipped, *self._stored_by_source.values()])
+        self._add_checks(reply.runbooks)
+        return reply
 
     async def PutRunbook(self, request: pb.PutRunbookRequest, context: Context) -> pb.PutRunbookReply:
         async with self._readers:
@@ -79,7 +82,9 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
         async with self._readers:
-            return await run_in_pool(lint_runbook, self._inline_stored_source(request))
+            description = await run_in_pool(lint_runbook, self._inline_stored_source(request))
+        self._add_checks([description] if request.name else [])
+        return description
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         """Simulates the runbook in a dry run, which changes nothing."""
@@ -172,6 +177,17 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         runbook, name = await load(self._runbooks, source), path.partition(".")[0]
         notes = (explain_options(runbook, step, blocker) for step in flatten_steps(runbook.steps) if step.id == name)
         return "; ".join(filter(None, (blocker, *notes)))
+
+    def _add_checks(self, descriptions: Iterable[pb.RunbookInfo]) -> None:
+        """Marks the stored runbooks, and adds the last scheduled dry run of each."""
+        stored, checks = self._store.read_local_sources(), read_checks(self._runbooks)
+        for description in descriptions:
+            description.is_stored = description.name in stored
+            if check := checks.get(description.name):
+                description.last_check.unix_ms = check.unix_ms
+                description.last_check.age_ms = max(0, self._context.clock.unix_ms() - check.unix_ms)
+                description.last_check.problems.extend(check.findings.problems)
+                description.last_check.unchecked.extend(check.findings.unchecked)
 
     def _inline_stored_source(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""

@@ -20,7 +20,7 @@ class Unforeseen(InvalidArgument):
 
 
 UNKNOWN = object()
-"""The placeholder for the output of a step that a dry run did not execute."""
+"""The placeholder for the output of a step that a dry run did not execute, or for a parameter that it lacks."""
 
 
 def split_template(text: str) -> list[str]:
@@ -59,7 +59,11 @@ def evaluate_expression(expression: str, variables: Variables) -> Any:
     steps = {field: variables["steps"].get(field) for name, field in used if name == "steps"}
     if unknown := sorted(name for name, output in steps.items() if output is UNKNOWN):
         raise Unforeseen("runbook.unforeseen", f"depends on the result of {', '.join(unknown)}")
-    return cel.evaluate(expression, {name: variables.get(name) for name, _ in used} | {"steps": steps})
+    params = {field: variables["params"][field] for name, field in used if name == "params"}
+    if unknown := sorted(name for name, value in params.items() if value is UNKNOWN):
+        raise Unforeseen("runbook.unforeseen", f"needs the parameter {', '.join(unknown)}")
+    values = {name: variables.get(name) for name, _ in used}
+    return cel.evaluate(expression, values | {"steps": steps, "params": params})
 
 
 def evaluate_condition(expression: str, variables: Variables) -> bool:

@@ -218,11 +218,15 @@ class RunbookInfo(_message.Message):
     OUTLINE_FIELD_NUMBER: _builtins.int
     SOURCE_FIELD_NUMBER: _builtins.int
     PROBLEMS_FIELD_NUMBER: _builtins.int
+    IS_STORED_FIELD_NUMBER: _builtins.int
+    LAST_CHECK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     summary: _builtins.str
     description: _builtins.str
     """The description, in Markdown."""
     source: _builtins.str
+    is_stored: _builtins.bool
+    """True if an operator stored the runbook in the cluster."""
     @_builtins.property
     def parameters(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunbookParameter]: ...
     @_builtins.property
@@ -232,6 +236,10 @@ class RunbookInfo(_message.Message):
     @_builtins.property
     def problems(self) -> _containers.RepeatedCompositeFieldContainer[Global___RunbookProblem]:
         """The validation problems. If there are any, the other fields are empty."""
+
+    @_builtins.property
+    def last_check(self) -> Global___RunbookCheck:
+        """The last scheduled dry run of a stored runbook. Unset if there was none yet."""
 
     def __init__(
         self,
@@ -243,14 +251,52 @@ class RunbookInfo(_message.Message):
         outline: _abc.Iterable[_builtins.str] | None = ...,
         source: _builtins.str = ...,
         problems: _abc.Iterable[Global___RunbookProblem] | None = ...,
+        is_stored: _builtins.bool = ...,
+        last_check: Global___RunbookCheck | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_check", b"last_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "name", b"name", "outline", b"outline", "parameters", b"parameters", "problems", b"problems", "source", b"source", "summary", b"summary"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["description", b"description", "is_stored", b"is_stored", "last_check", b"last_check", "name", b"name", "outline", b"outline", "parameters", b"parameters", "problems", b"problems", "source", b"source", "summary", b"summary"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RunbookInfo: _TypeAlias = RunbookInfo  # noqa: Y015
+
+@_typing.final
+class RunbookCheck(_message.Message):
+    """The result of a scheduled dry run."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UNIX_MS_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
+    PROBLEMS_FIELD_NUMBER: _builtins.int
+    UNCHECKED_FIELD_NUMBER: _builtins.int
+    unix_ms: _builtins.int
+    age_ms: _builtins.int
+    @_builtins.property
+    def problems(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Why the runbook would no longer work. Empty if no problem was found."""
+
+    @_builtins.property
+    def unchecked(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the dry run could not check, and why."""
+
+    def __init__(
+        self,
+        *,
+        unix_ms: _builtins.int = ...,
+        age_ms: _builtins.int = ...,
+        problems: _abc.Iterable[_builtins.str] | None = ...,
+        unchecked: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "problems", b"problems", "unchecked", b"unchecked", "unix_ms", b"unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunbookCheck: _TypeAlias = RunbookCheck  # noqa: Y015
 
 @_typing.final
 class RunbookOrder(_message.Message):

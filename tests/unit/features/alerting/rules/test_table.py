@@ -17,6 +17,7 @@ ROOT = Path(__file__).parents[5]
 RULE = {rule.name: rule for rule in all_rules()}
 PROOFS = (
     "tests/unit/features/test_trash_space.py",
+    "tests/unit/features/runbooks/test_watch.py",
     "tests/unit/features/approvals/test_approval_guard.py",
     "tests/integration/test_alert_rules.py",
     "tests/unit/features/alerting/rules/test_causes.py",
