@@ -23,7 +23,7 @@ AREAS = {
     "s3": "connections gateway lifecycle notifying objects sql",
     "geo": "conflicts failover geo region",
     "slos": "slo",
-    "jobs": "backup drills jobs runtime s3client transfer upgrade",
+    "jobs": "backup drills jobs runbooks runtime s3client transfer upgrade",
     "security": "advisories approvals audit compliance keys ldap operators security siem validation",
 }
 """The areas of each board, where a metric is called `dwd.AREA.NAME`. All other areas go to the board `nodes`."""

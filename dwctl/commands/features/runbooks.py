@@ -39,7 +39,7 @@ def list_(client: Client, sink: Output) -> None:
     """List the built-in and stored runbooks."""
     reply = client.ask(client.runbooks.ListRunbooks, client.runbooks_pb.ListRunbooksRequest())
     has_stored = any(runbook.is_stored for runbook in reply.runbooks)
-    columns = ("name", "does", Column(name="needs", rank=1), *(["last dry run"] if has_stored else []))
+    columns: list[str | Column] = ["name", "does", Column(name="needs", rank=1), *["last dry run"] * has_stored]
     rows = [
         (
             runbook.name,
