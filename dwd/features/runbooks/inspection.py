@@ -31,6 +31,7 @@ from dwd.meta.core.control.rows import DeviceState
 LINES_MAX, LINE_BYTES_MAX, NAMES_MAX = 8, 300, 200
 _LASTING = frozenset({"runbook.no_webhook", "federation.none", "failover.no_target", "device.no_other"})
 """The refusals that are a problem even after an earlier step's change."""
+_FAILOVERS = frozenset({"region.failover", "region.fence", "region.failback"})
 _PASSING = ("Alerts/", "Jobs/")
 """The services whose lists change by themselves, so that a missing name means nothing."""
 
@@ -120,6 +121,8 @@ class Inspection(DryRun):
                     self._problems.setdefault(step.id, f"{reference} no longer exists")
                 elif step.action is Action.NOTIFY:
                     self._problems.setdefault(step.id, f"{reference} does not exist; see `dwctl remote add`")
+                elif reference.kind == references.REGION and step.verb in _FAILOVERS:
+                    self._problems.setdefault(step.id, f"{reference} does not exist; see `dwctl region list`")
         return found
 
     def _check_majority(self, steps: Collection[Step]) -> None:

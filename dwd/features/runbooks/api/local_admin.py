@@ -14,12 +14,14 @@ from dwd.api.admin.rpc.handlers import Servicers
 from dwd.api.admin.rpc.invoker import AdminCall, AdminInvoker
 from dwd.api.admin.rpc.middleware import calls
 from dwd.api.plugins.access import PREFIX
-from dwd.api.plugins.registry import require_may_call
+from dwd.api.plugins.registry import JOBS, require_may_call
 from dwd.base.documents import as_document
 from dwd.base.errors import NotFound, PermissionDenied
+from dwd.features.audit.recording.hook.jobs import job_accesses
 from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.lint import build_method_request, list_jobs_and_methods
 from dwd.features.runbooks.core.admin_port import Actor, Verbs
+from dwd.features.runbooks.core.options import PLAN_JOB
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.rows import Role
 from dwd.meta.view import ControlView
@@ -133,9 +135,16 @@ class ReadOnlyAdmin(LocalAdmin):
 
     async def call(self, actor: Actor, method: str, request: Mapping[str, Any]) -> dict[str, Any]:
         self.last_answer = None
-        if self.verbs.methods[method].reads and calls.effect_of(method) is Effect.LOOK:
+        is_open = self.verbs.methods[method].reads and calls.effect_of(method) is Effect.LOOK
+        if is_open and not (method == PLAN_JOB and _is_restricted_plan(build_method_request(method, request))):
             with suppress(PermissionDenied):
                 answer = as_document(await self._invoker.poll(self._build_call(actor, method, request)))
                 self.last_answer = answer
                 return answer
         raise PermissionDenied("runbook.no_rights", "it needs an operator's permissions")
+
+
+def _is_restricted_plan(request: Any) -> bool:
+    """Returns whether a plan needs the job's permission, or counts objects and so may need a compliance grant."""
+    is_costly = request.kind in JOBS and JOBS[request.kind].costly_plan
+    return is_costly or any(job_accesses(request.kind, request.arguments))

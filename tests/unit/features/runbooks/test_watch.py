@@ -110,6 +110,21 @@ async def test_removed_webhook_region_and_user_are_noticed(store):
     assert sorted(line.split(":")[0] for line in (await store.check_when_due()).problems) == ["key", "move", "tell"]
 
 
+async def test_region_that_was_gone_before_the_first_check_is_a_problem(store):
+    store.federate("eu", "us")
+    steps = "[{if: 'false', steps: [{id: move, do: region.failover, with: {to: ap}}]}]"
+    assert (await store.put(steps)).problems == ["move: region 'ap' does not exist; see `dwctl region list`"]
+
+
+@pytest.mark.parametrize("kind", ["bucket.empty", "trash.purge"])
+async def test_plan_that_counts_objects_is_not_made(store, kind):
+    await ObjectService(store.harness.parts.objects).create_bucket(USER, "ledger", deadline=soon())
+    result = await store.put(
+        f"[{{id: count, check: Jobs/PlanJob, with: {{kind: {kind}, arguments: {{bucket: ledger}}}}}}]"
+    )
+    assert result.unchecked == ["count: cannot be tried now: it needs an operator's permissions"]
+
+
 async def test_unforced_fence_is_a_problem_once_the_witness_is_gone(store):
     store.federate("eu", "us", "witness")
     assert not (await store.put(f"[{LATER}, {{do: region.fence, with: {{region: eu}}}}]")).problems
