@@ -79,18 +79,18 @@ blocks.auto_convert blocks.default_profile blocks.tier classes.allowed_numbers c
 compliance.directory_people compliance.hipaa compliance.incident_silence compliance.iso27001 compliance.logoff
 compliance.pci compliance.review_interval compliance.soc2 heal.fully_redundant layout.automatic
 notifications.outbox_bytes_max objects.default_compression objects.minio_compatible objects.new_buckets
-regions.strong_deleted_keys_max regions.trial_budget regions.when_cut_off scrub.window security.brute_force.answer
-security.distributed.answer security.distributed.limit security.enumeration.answer security.enumeration.limit
-security.learning_time security.listing_sweep.answer security.listing_sweep.limit security.lock_familiar
-security.lockout_failures security.lockout_time security.new_network.answer security.rate.answer security.rate.limit
-security.slow_rate security.spraying.answer security.spraying.limit security.strict_lockout shards.daily_budget
-shards.dry_run shards.minimum_gap shards.mode shards.paused shards.split_bytes shards.split_database_bytes
-shards.split_log_bytes shards.split_objects shards.split_operations shards.split_processor shards.window
-slo.hold_risky_work slo.time_zone sql.cache sql.daily_bytes sql.enabled sql.memory sql.postgres_dialect sql.queue_time
-sql.rows sql.sandbox_required sql.scanned_bytes sql.slots sql.temporary_space sql.threads sql.timeout sql.user_slots
-sql.watch.answer sql.watch.failures storage_class.DEEP_ARCHIVE storage_class.EXPRESS_ONEZONE storage_class.GLACIER
-storage_class.GLACIER_IR storage_class.INTELLIGENT_TIERING storage_class.ONEZONE_IA storage_class.OUTPOSTS
-storage_class.REDUCED_REDUNDANCY storage_class.SNOW storage_class.STANDARD_IA version_max
+regions.fallback_endpoints regions.strong_deleted_keys_max regions.trial_budget regions.when_cut_off scrub.window
+security.brute_force.answer security.distributed.answer security.distributed.limit security.enumeration.answer
+security.enumeration.limit security.learning_time security.listing_sweep.answer security.listing_sweep.limit
+security.lock_familiar security.lockout_failures security.lockout_time security.new_network.answer security.rate.answer
+security.rate.limit security.slow_rate security.spraying.answer security.spraying.limit security.strict_lockout
+shards.daily_budget shards.dry_run shards.minimum_gap shards.mode shards.paused shards.split_bytes
+shards.split_database_bytes shards.split_log_bytes shards.split_objects shards.split_operations shards.split_processor
+shards.window slo.hold_risky_work slo.time_zone sql.cache sql.daily_bytes sql.enabled sql.memory sql.postgres_dialect
+sql.queue_time sql.rows sql.sandbox_required sql.scanned_bytes sql.slots sql.temporary_space sql.threads sql.timeout
+sql.user_slots sql.watch.answer sql.watch.failures storage_class.DEEP_ARCHIVE storage_class.EXPRESS_ONEZONE
+storage_class.GLACIER storage_class.GLACIER_IR storage_class.INTELLIGENT_TIERING storage_class.ONEZONE_IA
+storage_class.OUTPOSTS storage_class.REDUCED_REDUNDANCY storage_class.SNOW storage_class.STANDARD_IA version_max
 """)
 """The switches of frameworks change only through methods, which are judged."""
 

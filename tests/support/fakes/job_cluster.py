@@ -237,6 +237,12 @@ class JobNode:
     def has_records(self, kind: str) -> bool:
         return False
 
+    def find_record(self, path: str) -> None:
+        return None
+
+    def federation(self) -> None:
+        return None
+
     def topology(self) -> Topology:
         return self.cluster.machines[CONTROL_GROUP].topology()
 
