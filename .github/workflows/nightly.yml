@@ -119,6 +119,7 @@ jobs:
           - partitions
           - sim mutants
           - sim-regions mutants-regions
+          - sim-failovers mutants-failovers
           - sim-bundles mutants-bundles
           - sim-relays mutants-relays
           - sim-routes mutants-routes
