@@ -15,9 +15,10 @@ README = Path(__file__).parents[2] / "README.md"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
 
-def test_every_command_succeeds(tmp_path: Path) -> None:
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_every_command_succeeds(tmp_path: Path, nodes: int) -> None:
     section = HOW_TO.read_text().partition("## Fail over a zone")[0]
-    with federation(tmp_path, "eu,us,ap", witness="ap") as world:
+    with federation(tmp_path, "eu,us,ap", witness="ap", nodes=nodes) as world:
         for command, region in re.findall(r"^dwctl (.+) --context (\w+)", section, re.MULTILINE):
             if is_lost := "--unplanned" in command:
                 world.dev("kill", "eu")
