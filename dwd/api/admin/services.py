@@ -186,6 +186,7 @@ BUILT_IN_SERVICES = (
             "ListFailovers": READ,
             "SetAutoFailover": OPERATE,
             "ShowReadiness": READ,
+            "ShowRecentReadiness": READ,
             "ShowRegionHealth": STATUS,
             "UndrainRegion": OPERATE,
         },

@@ -8,7 +8,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts
 from dwd.regions.failover.core.inventory import Finding
-from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, RECENT_TRIALS_MS, has_peer_data_region
+from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, has_peer_data_region
 
 SOURCE = "readiness"
 
@@ -17,7 +17,7 @@ async def _gather_findings(context: FeatureContext) -> tuple[Finding, ...]:
     monitor = context.regions.failover.readiness
     if monitor is None or not has_peer_data_region(context.meta.view.federation()):
         return ()
-    return (await monitor.check(seconds=HURRIED_ASK_SECONDS, trial_age_ms_max=RECENT_TRIALS_MS)).findings
+    return (await monitor.check_recent(seconds=HURRIED_ASK_SECONDS)).findings
 
 
 @check(

@@ -1433,9 +1433,13 @@ class AdminMethods(ABC):
         'Returns the quota of a bucket, or of all buckets of a user. Errors: NotFound.\n\nholder: Either "bucket" or "user".\n\nall_regions: If true, selects the federation-wide quota, which applies in addition to this region\'s quota.'
         return self._call('lifecycle', 'Lifecycle', 'ShowQuota', {'holder': holder, 'name': name, 'all_regions': all_regions}, changing=False)
 
-    def show_readiness(self, *, source: str | None = None, target: str | None = None, accept_recent_trials: bool | None = None) -> failover_pb2.ShowReadinessReply:
-        'Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no such region), InvalidArgument.\n\nsource: The region that would be lost. Empty means each data region.\n\ntarget: The region that would take over. Empty means each data region.\n\naccept_recent_trials: Whether trials that succeeded in the last four minutes suffice. Otherwise the regions repeat them now.'
-        return self._call('failover', 'Failovers', 'ShowReadiness', {'source': source, 'target': target, 'accept_recent_trials': accept_recent_trials}, changing=False)
+    def show_readiness(self, *, source: str | None = None, target: str | None = None) -> failover_pb2.ShowReadinessReply:
+        'Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no such region), InvalidArgument.\n\nsource: The region that would be lost. Empty means each data region.\n\ntarget: The region that would take over. Empty means each data region.'
+        return self._call('failover', 'Failovers', 'ShowReadiness', {'source': source, 'target': target}, changing=False)
+
+    def show_recent_readiness(self, *, source: str | None = None, target: str | None = None) -> failover_pb2.ShowReadinessReply:
+        'Like ShowReadiness, but the regions do not repeat trials that succeeded in the last four minutes, or failed in the last 30 seconds. Use it for polling.\n\nsource: The region that would be lost. Empty means each data region.\n\ntarget: The region that would take over. Empty means each data region.'
+        return self._call('failover', 'Failovers', 'ShowRecentReadiness', {'source': source, 'target': target}, changing=False)
 
     def show_region_health(self) -> failover_pb2.ShowRegionHealthReply:
         'Returns the health of each region as seen by the others, without waiting for any region. Errors: NotFound (no federation).'

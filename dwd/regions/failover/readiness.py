@@ -38,6 +38,7 @@ from dwd.regions.failover.core.trial_results import TrialReport
 from dwd.regions.failover.derived_facts import derive_facts
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
+from dwd.regions.failover.trials.budget import OVERDUE_MS
 from dwd.regions.failover.trials.exchange import TrialExchange
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.regions.replication.shard_config import try_get_replication
@@ -48,7 +49,7 @@ from dwd.runtime.worker import Progress
 CHECK_SECONDS = 300.0
 ASK_SECONDS, HURRIED_ASK_SECONDS = 15.0, 4.0
 POLL_SECONDS = 0.5
-RECENT_TRIALS_MS = 240_000
+RECENT_TRIALS_MS = OVERDUE_MS
 """The age up to which the last trials serve a caller that needs no new ones. Each scheduled check finds them older."""
 FINDINGS_PER_CHECK_MAX = 20
 PLAN_LINES_MAX = 20
@@ -161,19 +162,23 @@ class ReadinessMonitor:
     async def work(self) -> Progress:
         """Checks the failover readiness of all data regions, if this node leads the control group."""
         if self.collect and has_peer_data_region(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
-            await self.check(trial_age_ms_max=RECENT_TRIALS_MS)
+            await self.check_recent()
         else:
             self._warnings, self._tried_at = {}, {}
         return Progress.IDLE
 
-    async def check(
-        self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS, trial_age_ms_max: int = 0
-    ) -> Readiness:
+    async def check(self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS) -> Readiness:
         """Checks whether `target` is ready to replace `source`. An empty name stands for every data region.
 
-        The regions repeat the trials that have failed, or are older than `trial_age_ms_max`.
-        Raises NotFound, InvalidArgument, and the errors of `MetaClient`.
+        The regions repeat their trials. Raises NotFound, InvalidArgument, and the errors of `MetaClient`.
         """
+        return await self._check(source, target, seconds, 0)
+
+    async def check_recent(self, source: str = "", target: str = "", *, seconds: float = ASK_SECONDS) -> Readiness:
+        """Like `check`, but accepts the recent results of trials."""
+        return await self._check(source, target, seconds, RECENT_TRIALS_MS)
+
+    async def _check(self, source: str, target: str, seconds: float, trial_age_ms_max: int) -> Readiness:
         matrix = await self._read_matrix()
         own, directions = matrix.federation.own, _select_directions(matrix.federation, source, target)
         if not directions:

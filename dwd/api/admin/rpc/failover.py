@@ -23,7 +23,7 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.region_loss import LossReport
 from dwd.regions.failover.core.trial_results import describe_age
 from dwd.regions.failover.lag_limit import require_lag_limit_support
-from dwd.regions.failover.readiness import RECENT_TRIALS_MS
+from dwd.regions.failover.readiness import Readiness, ReadinessMonitor
 from dwd.regions.failover.waivers import override_catch_up, waive_refused_changes
 
 BUCKETS_LISTED_MAX = 3_000
@@ -42,23 +42,15 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
 
     async def ShowReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
         """Lists what each data region would lack after a failover."""
+        return _describe_readiness(await self._require_monitor().check(request.source, request.target))
+
+    async def ShowRecentReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
+        return _describe_readiness(await self._require_monitor().check_recent(request.source, request.target))
+
+    def _require_monitor(self) -> ReadinessMonitor:
         if (monitor := self._context.regions.failover.readiness) is None:
             raise InvariantViolation("the node has no readiness monitor")
-        age_ms_max = RECENT_TRIALS_MS if request.accept_recent_trials else 0
-        report = await monitor.check(request.source, request.target, trial_age_ms_max=age_ms_max)
-        reply = pb.ShowReadinessReply(ready=report.is_ready, not_compared=report.not_compared)
-        for finding in report.findings:
-            reply.findings.add(
-                check=finding.check,
-                severity="warning" if finding.is_warning else "advice",
-                source=finding.source,
-                target=finding.target,
-                problem=finding.problem,
-                command=finding.command,
-                run_in=finding.run_in,
-            )
-        reply.losses.extend(_describe_loss(loss, BUCKETS_LISTED_MAX // len(report.losses)) for loss in report.losses)
-        return reply
+        return monitor
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
         local = [
@@ -116,6 +108,22 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
             max_lag_seconds=config.auto_failover_lag_seconds_max or None,
             held_by_lag=filter(None, map(matrix.find_lag_hold, config.members())),
         )
+
+
+def _describe_readiness(report: Readiness) -> pb.ShowReadinessReply:
+    reply = pb.ShowReadinessReply(ready=report.is_ready, not_compared=report.not_compared)
+    for finding in report.findings:
+        reply.findings.add(
+            check=finding.check,
+            severity="warning" if finding.is_warning else "advice",
+            source=finding.source,
+            target=finding.target,
+            problem=finding.problem,
+            command=finding.command,
+            run_in=finding.run_in,
+        )
+    reply.losses.extend(_describe_loss(loss, BUCKETS_LISTED_MAX // len(report.losses)) for loss in report.losses)
+    return reply
 
 
 def _describe_loss(loss: LossReport, buckets_max: int) -> pb.RegionLoss:

@@ -14,7 +14,7 @@ async def _load_health(view: View) -> Values:
 
 
 async def _load_readiness(view: View) -> Values:
-    return {"report": await ignore_not_found(view.read("Failovers/ShowReadiness", accept_recent_trials=True))}
+    return {"report": await ignore_not_found(view.read("Failovers/ShowRecentReadiness"))}
 
 
 async def _load_replication_links(view: View) -> Values:

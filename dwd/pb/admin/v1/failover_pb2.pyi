@@ -173,23 +173,19 @@ class ShowReadinessRequest(_message.Message):
 
     SOURCE_FIELD_NUMBER: _builtins.int
     TARGET_FIELD_NUMBER: _builtins.int
-    ACCEPT_RECENT_TRIALS_FIELD_NUMBER: _builtins.int
     source: _builtins.str
     """The region that would be lost. Empty means each data region."""
     target: _builtins.str
     """The region that would take over. Empty means each data region."""
-    accept_recent_trials: _builtins.bool
-    """Whether trials that succeeded in the last four minutes suffice. Otherwise the regions repeat them now."""
     def __init__(
         self,
         *,
         source: _builtins.str = ...,
         target: _builtins.str = ...,
-        accept_recent_trials: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_recent_trials", b"accept_recent_trials", "source", b"source", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["source", b"source", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

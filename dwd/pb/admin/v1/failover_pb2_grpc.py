@@ -45,6 +45,11 @@ class FailoversStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
                 _registered_method=True)
+        self.ShowRecentReadiness = channel.unary_unary(
+                '/dwd.admin.v1.Failovers/ShowRecentReadiness',
+                request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
+                _registered_method=True)
         self.ListFailovers = channel.unary_unary(
                 '/dwd.admin.v1.Failovers/ListFailovers',
                 request_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ListFailoversRequest.SerializeToString,
@@ -82,6 +87,14 @@ class FailoversServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ShowRecentReadiness(self, request, context):
+        """Like ShowReadiness, but the regions do not repeat trials that succeeded in the last four minutes, or failed in the
+        last 30 seconds. Use it for polling.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListFailovers(self, request, context):
         """Lists the most recent failovers between regions and within this region, newest first.
         """
@@ -114,6 +127,11 @@ def add_FailoversServicer_to_server(servicer, server):
             ),
             'ShowReadiness': grpc.unary_unary_rpc_method_handler(
                     servicer.ShowReadiness,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.SerializeToString,
+            ),
+            'ShowRecentReadiness': grpc.unary_unary_rpc_method_handler(
+                    servicer.ShowRecentReadiness,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.SerializeToString,
             ),
@@ -186,6 +204,33 @@ class Failovers:
             request,
             target,
             '/dwd.admin.v1.Failovers/ShowReadiness',
+            dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ShowRecentReadiness(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Failovers/ShowRecentReadiness',
             dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_failover__pb2.ShowReadinessReply.FromString,
             options,

@@ -41,6 +41,10 @@ class FailoversStub:
     """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
     such region), InvalidArgument.
     """
+    ShowRecentReadiness: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ShowReadinessRequest, _failover_pb2.ShowReadinessReply]
+    """Like ShowReadiness, but the regions do not repeat trials that succeeded in the last four minutes, or failed in the
+    last 30 seconds. Use it for polling.
+    """
     ListFailovers: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]
     """Lists the most recent failovers between regions and within this region, newest first."""
     SetAutoFailover: _grpc.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]
@@ -62,6 +66,10 @@ class FailoversAsyncStub(FailoversStub):
     ShowReadiness: _aio.UnaryUnaryMultiCallable[_failover_pb2.ShowReadinessRequest, _failover_pb2.ShowReadinessReply]  # type: ignore[assignment]
     """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
     such region), InvalidArgument.
+    """
+    ShowRecentReadiness: _aio.UnaryUnaryMultiCallable[_failover_pb2.ShowReadinessRequest, _failover_pb2.ShowReadinessReply]  # type: ignore[assignment]
+    """Like ShowReadiness, but the regions do not repeat trials that succeeded in the last four minutes, or failed in the
+    last 30 seconds. Use it for polling.
     """
     ListFailovers: _aio.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]  # type: ignore[assignment]
     """Lists the most recent failovers between regions and within this region, newest first."""
@@ -93,6 +101,16 @@ class FailoversServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_failover_pb2.ShowReadinessReply, _abc.Awaitable[_failover_pb2.ShowReadinessReply]]:
         """Compares the data regions, and lists what each would lack after a failover. Errors: NotFound (no federation, or no
         such region), InvalidArgument.
+        """
+
+    @_abc_1.abstractmethod
+    def ShowRecentReadiness(
+        self,
+        request: _failover_pb2.ShowReadinessRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_failover_pb2.ShowReadinessReply, _abc.Awaitable[_failover_pb2.ShowReadinessReply]]:
+        """Like ShowReadiness, but the regions do not repeat trials that succeeded in the last four minutes, or failed in the
+        last 30 seconds. Use it for polling.
         """
 
     @_abc_1.abstractmethod
