@@ -55,7 +55,8 @@ class Stock:
 
     contents: str
     """A text that changes when the bucket is created again, or its blocks use other profiles or tiers."""
-    tiers: int = 0
+    tiers: tuple[str, ...] = ()
+    """The schemes of the remote tiers in which it has blocks."""
 
 
 @frozen

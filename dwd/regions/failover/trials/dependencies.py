@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import secrets
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
 from dwd.base.blocks import Owner
-from dwd.base.errors import Corrupt, InvalidArgument, NoSpace, NotFound, Unavailable
+from dwd.base.errors import Corrupt, InvalidArgument, NoSpace, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, CONTROL_GROUP, BlockId, GroupId, hex_id
 from dwd.base.policy import Policy
 from dwd.base.units import KIB, MIB, join_first_few
@@ -22,7 +22,7 @@ from dwd.blocks.placement.one_node_writes import Permission, judge_one_node_writ
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.blocks.remote_tiers import LOST
 from dwd.blocks.store import PROBE_KEY, ErasureBlockStore
-from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
+from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.meta.core.shard.commands import DropStaged, GetSchemeUse
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, FindBlocks
 from dwd.net.keys.vault import is_in_vault
@@ -31,8 +31,9 @@ from dwd.objects.context import Context, policy_for
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.upload import Target, Upload
 from dwd.regions.failover.core.trial_results import Dependency
-from dwd.regions.failover.trials.samples import key_dependency, read_stored_block
+from dwd.regions.failover.trials.samples import key_dependency, read_tier_block
 from dwd.regions.failover.trials.survey import Survey
+from dwd.regions.failover.trials.tier_blocks import TierBlockFinder
 
 PROBE_SIZES = (64 * KIB, 256 * KIB, MIB, 4 * MIB)
 """The probe has the first of these sizes that is stored like a full block. Small blocks are only copied."""
@@ -41,11 +42,12 @@ LISTED_WHOLE_MAX = 100
 """A listing of a tier with fewer names than this is taken to be complete."""
 
 Trial = Callable[[float], Awaitable[None]]
-"""Tries a dependency by the given monotonic deadline, and raises a DwError if it does not work."""
+"""Tries a dependency by the given monotonic deadline, and raises a DwError if it does not work, or NotTriedError."""
 
 
 class DependencyTrials:
-    def __init__(self, context: Context, store: ErasureBlockStore, tiers: RemoteTiers) -> None:
+    def __init__(self, context: Context, store: ErasureBlockStore, tiers: RemoteTiers, finder: TierBlockFinder) -> None:
+        self._finder = finder
         self._context, self._meta, self._store, self._tiers = context, context.meta, store, tiers
 
     def list_trials(self, survey: Survey) -> dict[Dependency, Trial]:
@@ -95,7 +97,7 @@ class DependencyTrials:
                 buckets=tuple(name for names in holders.values() for name in names),
                 requests=TIER_REQUESTS,
             )
-            yield dependency, partial(self._try_tier, scheme, list(holders), survey.buckets)
+            yield dependency, partial(self._try_tier, scheme, survey)
         for row in self._meta.view.named_keys().values():
             if row.standing is Standing.ENABLED and is_in_vault(row.sealed_key):
                 action, name = f"fetch named key {row.name}", key_dependency(row.name)
@@ -129,26 +131,23 @@ class DependencyTrials:
         if b"".join(pieces) != data:
             raise Corrupt("failover.probe_differs", "the probe was read back with other contents")
 
-    async def _try_tier(
-        self, scheme: str, shards: Sequence[GroupId], buckets: Mapping[str, BucketRow], deadline: float
-    ) -> None:
-        """Reads a block that the tier lists. This finds one however few of a bucket's objects are there."""
-        names = await self._tiers.list_names(scheme, "")
+    async def _try_tier(self, scheme: str, survey: Survey, deadline: float) -> None:
+        """Lists the tier, and reads a block of a replicated bucket if any has blocks there."""
+        names, holders = await self._tiers.list_names(scheme, ""), survey.tiers.get(scheme, {})
         query = FindBlocks(blocks=tuple(_parse_block_ids(names[:QUERY_PAGE_MAX])))
-        for group in shards:
+        is_any_listed = False
+        for group in holders:
             page = await self._meta.read_group(group, query, deadline=deadline)
-            if blocks := [block for block in page.blocks if block.stored.profile == scheme and block.bucket in buckets]:
-                block = secrets.choice(blocks)
-                try:
-                    return await read_stored_block(self._context, block, deadline)
-                except (Corrupt, NotFound):
-                    again = FindBlocks(blocks=(block.stored.block,))
-                    if (await self._meta.read_group(group, again, deadline=deadline)).blocks:
-                        raise
-                    return None  # it was deleted meanwhile
-        for group in shards if len(names) < LISTED_WHOLE_MAX else ():
+            listed = [block for block in page.blocks if block.stored.profile == scheme]
+            is_any_listed |= bool(listed)
+            if blocks := [block for block in listed if block.bucket in survey.buckets]:
+                return await read_tier_block(self._context, secrets.choice(blocks), [group], deadline)
+        for group in holders if len(names) < LISTED_WHOLE_MAX and not is_any_listed else ():
             if (await self._meta.read_group(group, GetSchemeUse(scheme=scheme), deadline=deadline)).blocks:
                 raise Corrupt(LOST, "it lists none of the blocks that were stored there")
+        if holders:
+            block = await self._finder.find(survey, min(map(min, holders.values())), scheme, deadline)
+            await read_tier_block(self._context, block, holders, deadline)
         return None
 
     async def _try_key(self, row: NamedKeyRow, _deadline: float) -> None:

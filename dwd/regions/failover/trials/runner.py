@@ -1,13 +1,15 @@
 """Runs a round of readiness trials within a time limit and the budget of requests, and reports what is known.
 
-A round tries every dependency, and then buckets in turns. Buckets without a valid success come first, and then those
+A round tries dependencies, and then buckets in turns. Buckets without a valid success come first, and then those
 that were tried longest ago. What a round does not reach keeps its last result.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import math
+from collections import Counter
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -24,10 +26,12 @@ from dwd.regions.failover.core.trial_results import (
     TrialReport,
     build_report,
 )
+from dwd.regions.failover.trials.budget import OVERDUE_MS, Purpose
 from dwd.regions.failover.trials.dependencies import DependencyTrials, Trial, shard_dependency
 from dwd.regions.failover.trials.samples import SampleReader, describe_error, key_dependency
 from dwd.regions.failover.trials.store import Grant, TrialStore, get_page
 from dwd.regions.failover.trials.survey import Survey, survey_buckets
+from dwd.regions.failover.trials.tier_blocks import NotTriedError, TierBlockFinder
 from dwd.runtime.concurrency import for_each_concurrent
 
 AT_ONCE = 16
@@ -43,6 +47,14 @@ URGENT_VERSIONS = 30_000
 """The versions that the buckets without a valid success search together, so that many of them fit into a round."""
 REQUESTS_PER_TIERED_BUCKET = 8
 """What is reserved for a bucket's samples in one tier. The unused part is returned."""
+RETRY_MS = 30_000
+"""How long an asker that accepts recent results leaves a trial alone that did not succeed."""
+FULL_ROUND_SECONDS = 5.0
+"""In a shorter round, a timeout proves nothing, and so keeps the last result."""
+EARLY_TIMEOUT_SECONDS = 0.05
+"""An error this close to a deadline counts as a timeout."""
+JOIN_SECONDS = 1.0
+"""For how long after a round's start an asker that wants everything tried now may still share it."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -51,128 +63,208 @@ class _Round:
     seconds: float
     survey: Survey
     last: Results
+    silent: dict[str, Result] = field(default_factory=dict)
+    """The failures of the shards that did not answer the survey."""
     dependencies: dict[str, Result] = field(default_factory=dict)
     buckets: dict[str, BucketResult] = field(default_factory=dict)
-    unused_requests: int = 0
+    requests: Counter[Purpose] = field(default_factory=Counter)
+    """What remains of the round's grant."""
     is_budget_spent: bool = False
+
+    @property
+    def is_short(self) -> bool:
+        return self.seconds < FULL_ROUND_SECONDS
+
+    @property
+    def results(self) -> Results:
+        return Results(
+            dependencies={**self.last.dependencies, **self.silent, **self.dependencies},
+            buckets={**self.last.buckets, **self.buckets},
+        )
 
     def at(self, share: float) -> float:
         return self.began + share * self.seconds
 
+    def name_bucket_trial(self, bucket: str) -> str:
+        return f"bucket {bucket} {self.survey.stocks[bucket].contents}"
+
 
 class TrialRunner:
-    """Runs this region's trials on this node. Rounds may overlap, also between nodes."""
+    """Runs this region's trials on this node. Rounds with different limits may overlap, and so may those of nodes."""
 
     def __init__(self, context: Context, store: ErasureBlockStore, tiers: RemoteTiers, *, node_name: str) -> None:
         self._context, self._clock, self._node_name = context, context.clock, node_name
-        self._trials = DependencyTrials(context, store, tiers)
+        self._finder = TierBlockFinder(context.meta, context.clock)
+        self._trials = DependencyTrials(context, store, tiers, self._finder)
         self._store = TrialStore(context.meta, context.clock)
+        self._running: dict[tuple[float, int], tuple[float, asyncio.Task[TrialReport | Exception]]] = {}
+        """The start and the task of the latest round for each set of arguments."""
+        self._inconclusive: dict[tuple[str, bool], float] = {}
+        """When each trial last ended without a result, apart for short rounds so that they hold up no full one."""
 
     async def run(self, seconds: float, age_ms_max: int) -> TrialReport:
         """Reports within about `seconds`. Raises the errors of `MetaClient` if the control group cannot be read.
 
-        No round runs if everything has succeeded, and the dependencies did so in the last `age_ms_max`.
+        An `age_ms_max` of 0 repeats everything. Otherwise, only older successes and the gaps are tried.
         """
+
+        async def run_shared() -> TrialReport | Exception:
+            try:
+                return await self._run(seconds, age_ms_max)
+            except Exception as error:  # noqa: BLE001 - each asker raises it
+                return error
+
+        now = self._clock.monotonic()
+        self._running = {limits: each for limits, each in self._running.items() if not each[1].done()}
+        began, task = self._running.get((seconds, age_ms_max), (now, None))
+        if task is None or (not age_ms_max and now - began > JOIN_SECONDS):
+            task = self._context.tasks.spawn(run_shared(), name="readiness trials")
+            self._running[seconds, age_ms_max] = now, task
+        if isinstance(outcome := await asyncio.shield(task), Exception):
+            raise outcome
+        return outcome
+
+    async def _run(self, seconds: float, age_ms_max: int) -> TrialReport:
         began = self._clock.monotonic()
         await self._context.meta.refresh_view(deadline=began + seconds)
         survey = await survey_buckets(self._context.meta, self._clock, deadline=began + SURVEY_SHARE * seconds)
         state = _Round(began=began, seconds=seconds, survey=survey, last=await self._store.load())
+        self._finder.forget_deleted(survey)
+        self._inconclusive = {key: at for key, at in self._inconclusive.items() if began - at < OVERDUE_MS / 1000}
         trials, now_ms = self._trials.list_trials(survey), self._clock.unix_ms()
         for group, problem in survey.silent.items():
-            state.dependencies[shard_dependency(group)] = Result(at_unix_ms=now_ms, problem=problem)
-        report = self._report(state, trials)
-        results = (state.last.dependencies.get(dependency.name, Result()) for dependency in trials)
-        if report.gaps or any(result.age_ms(now_ms) >= age_ms_max for result in results):
-            await self._run_round(state, trials, REPEAT_BUCKET_MS if age_ms_max else 0)
-            report = self._report(state, trials)
-        return report
-
-    def _report(self, state: _Round, trials: Mapping[Dependency, Trial]) -> TrialReport:
-        results = Results(
-            dependencies={**state.last.dependencies, **state.dependencies},
-            buckets={**state.last.buckets, **state.buckets},
-        )
-        now_ms = self._clock.unix_ms()
-        report = build_report(list(trials), state.survey.stocks, results, now_ms)
+            state.silent[shard_dependency(group)] = Result(at_unix_ms=now_ms, problem=problem)
+        await self._run_round(state, trials, age_ms_max)
+        report = build_report(list(trials), survey.stocks, state.results, self._clock.unix_ms())
         keys = [state.dependencies.get(each.name) for each in trials if each.name.startswith(key_dependency(""))]
         has_keys = bool(keys) and all(result and not result.problem for result in keys)
         return replace(
             report, is_budget_spent=state.is_budget_spent, vault_works_on=self._node_name if has_keys else ""
         )
 
-    async def _run_round(self, state: _Round, trials: Mapping[Dependency, Trial], repeat_ms: int) -> None:
-        urgent, due = self._order_buckets(state, repeat_ms)
-        tiered = sum(state.survey.stocks[name].tiers for name in (*urgent, *due))
-        grant = Grant()
+    async def _run_round(self, state: _Round, trials: Mapping[Dependency, Trial], age_ms_max: int) -> None:
+        dependencies = self._choose_dependencies(state, trials, age_ms_max)
+        buckets = self._choose_buckets(state, age_ms_max)
+        wanted, grant = Counter[Purpose](), Grant()
+        for dependency, purpose in dependencies.items():
+            wanted[purpose] += dependency.requests
+        for name, purpose in buckets.items():
+            wanted[purpose] += len(state.survey.stocks[name].tiers) * REQUESTS_PER_TIERED_BUCKET
         with suppress(DwError, TimeoutError):  # without a grant, tiers and Vault keep their last results
             async with asyncio.timeout(state.at(DEPENDENCIES_SHARE) - self._clock.monotonic()):
-                needed = sum(dependency.requests for dependency in trials)
-                grant = await self._store.reserve(dependencies=needed, samples=tiered * REQUESTS_PER_TIERED_BUCKET)
-        await self._try_dependencies(state, trials, grant.dependencies)
-        await self._try_buckets(state, urgent, due, grant.samples)
-        new = Results(dependencies=state.dependencies, buckets=state.buckets)
+                grant = await self._store.reserve(wanted, per_round=sum(each.requests for each in trials))
+        state.requests.update(grant.requests)
+        await self._try_dependencies(state, trials, dependencies)
+        await self._try_buckets(state, buckets)
+        new = Results(dependencies=state.dependencies | ({} if state.is_short else state.silent), buckets=state.buckets)
         with suppress(DwError, TimeoutError):  # the report holds without the copy, and the next round tries again
             async with asyncio.timeout(state.at(1) - self._clock.monotonic()):
-                await self._store.refund(grant, state.unused_requests)
+                await self._store.refund(grant, state.requests.total())
                 await self._store.save(new, dependencies={each.name for each in trials}, buckets=state.survey.buckets)
 
-    def _order_buckets(self, state: _Round, repeat_ms: int) -> tuple[list[str], list[str]]:
-        """Returns the buckets without a valid success, and those whose success is `repeat_ms` old, oldest first."""
-        now_ms, stocks, never = self._clock.unix_ms(), state.survey.stocks, BucketResult()
-        urgent, due = [], []
-        for name in sorted(stocks, key=lambda name: (state.last.buckets.get(name, never).at_unix_ms, get_page(name))):
-            result = state.last.find_bucket(name, stocks[name], now_ms)
-            if result is None or result.problem:
-                urgent.append(name)
-            elif result.age_ms(now_ms) >= repeat_ms:
-                due.append(name)
-        return urgent, due
+    def _measure_idle_ms(self, state: _Round, trial: str, result: Result | None) -> float:
+        """Returns how long ago the trial last ran, with or without a result."""
+        ended = self._inconclusive.get((trial, state.is_short), -math.inf)
+        return min(result.age_ms(self._clock.unix_ms()) if result else math.inf, max(0, state.began - ended) * 1000)
 
-    async def _try_dependencies(self, state: _Round, trials: Mapping[Dependency, Trial], requests: int) -> None:
-        deadline, affordable = state.at(DEPENDENCIES_SHARE), []
+    def _choose_dependencies(
+        self, state: _Round, trials: Mapping[Dependency, Trial], age_ms_max: int
+    ) -> dict[Dependency, Purpose]:
+        """Returns the dependencies to try, oldest result first."""
+        now_ms, chosen = self._clock.unix_ms(), {}
         for dependency in sorted(trials, key=lambda each: state.last.dependencies.get(each.name, Result()).at_unix_ms):
-            if dependency.requests > requests:
-                state.is_budget_spent = True
-            elif dependency.name not in state.dependencies:
-                requests -= dependency.requests
-                affordable.append(dependency)
-        state.unused_requests += requests
+            result = state.last.find_dependency(dependency.name, now_ms)
+            idle_ms = self._measure_idle_ms(state, dependency.name, result)
+            success_ms = result.age_ms(now_ms) if result and not result.problem else math.inf
+            if dependency.name in state.silent or success_ms < age_ms_max or idle_ms < min(age_ms_max, RETRY_MS):
+                continue
+            if idle_ms >= OVERDUE_MS:
+                chosen[dependency] = Purpose.OVERDUE_DEPENDENCY
+            else:
+                is_repeat = success_ms < OVERDUE_MS
+                chosen[dependency] = Purpose.REPEATED_DEPENDENCY if is_repeat else Purpose.FAILED_DEPENDENCY
+        return chosen
+
+    def _choose_buckets(self, state: _Round, age_ms_max: int) -> dict[str, Purpose]:
+        """Returns the buckets to try: first those without a valid success, and then the others, oldest first."""
+        now_ms, survey, never = self._clock.unix_ms(), state.survey, BucketResult()
+        surveyed = set(survey.stocks).difference(*(survey.shards[group] for group in survey.silent))
+        urgent, due = {}, {}
+        for name in sorted(surveyed, key=lambda name: (state.last.buckets.get(name, never).at_unix_ms, get_page(name))):
+            result = state.last.find_bucket(name, survey.stocks[name], now_ms)
+            idle_ms = self._measure_idle_ms(state, state.name_bucket_trial(name), result)
+            if result is None or result.problem:
+                if idle_ms >= min(age_ms_max, RETRY_MS):
+                    urgent[name] = Purpose.OVERDUE_BUCKET if idle_ms >= OVERDUE_MS else Purpose.FAILED_BUCKET
+            elif not age_ms_max or (result.age_ms(now_ms) >= REPEAT_BUCKET_MS and idle_ms >= OVERDUE_MS):
+                due[name] = Purpose.REPEATED_BUCKET
+        return urgent | due
+
+    def _is_hurried_timeout(self, state: _Round, result: Result, deadline: float) -> bool:
+        """Returns whether a trial that has just ended may have failed only because the round is short."""
+        return bool(result.problem) and state.is_short and self._clock.monotonic() >= deadline - EARLY_TIMEOUT_SECONDS
+
+    async def _try_dependencies(
+        self, state: _Round, trials: Mapping[Dependency, Trial], chosen: Mapping[Dependency, Purpose]
+    ) -> None:
+        deadline = state.at(DEPENDENCIES_SHARE)
         last_start = (self._clock.monotonic() + deadline) / 2  # a later trial could time out although all is well
 
         async def attempt(dependency: Dependency) -> None:
             if self._clock.monotonic() >= last_start:
-                state.unused_requests += dependency.requests
                 return
-            problem = ""
-            try:
-                async with asyncio.timeout(deadline - self._clock.monotonic()):
-                    await trials[dependency](deadline)
-            except InvariantViolation:
-                raise
-            except (DwError, TimeoutError) as error:
-                problem = describe_error(error)
-            state.dependencies[dependency.name] = Result(at_unix_ms=self._clock.unix_ms(), problem=problem)
+            if dependency.requests > state.requests[chosen[dependency]]:
+                state.is_budget_spent = True
+                return
+            state.requests[chosen[dependency]] -= dependency.requests
+            result = await self._try_dependency(trials[dependency], deadline)
+            if result is None or self._is_hurried_timeout(state, result, deadline):
+                self._inconclusive[dependency.name, state.is_short] = state.began
+            else:
+                state.dependencies[dependency.name] = result
 
-        await for_each_concurrent(affordable, attempt, at_once=4 * AT_ONCE)
+        await for_each_concurrent(chosen, attempt, at_once=4 * AT_ONCE)
 
-    async def _try_buckets(self, state: _Round, urgent: Sequence[str], due: Sequence[str], requests: int) -> None:
-        working = {name for name, result in state.dependencies.items() if not result.problem}
-        reader, survey = SampleReader(self._context, working, requests), state.survey
-        last_start = state.at(NEW_BUCKETS_SHARE)
+    async def _try_dependency(self, trial: Trial, deadline: float) -> Result | None:
+        try:
+            async with asyncio.timeout(deadline - self._clock.monotonic()):
+                await trial(deadline)
+        except NotTriedError:
+            return None
+        except InvariantViolation:
+            raise
+        except (DwError, TimeoutError) as error:
+            return Result(at_unix_ms=self._clock.unix_ms(), problem=describe_error(error))
+        return Result(at_unix_ms=self._clock.unix_ms())
+
+    async def _try_buckets(self, state: _Round, chosen: Mapping[str, Purpose]) -> None:
+        results, now_ms = state.results, self._clock.unix_ms()
+        working = {
+            name
+            for name in results.dependencies
+            if (each := results.find_dependency(name, now_ms)) and not each.problem
+        }
+        readers = {
+            purpose: SampleReader(self._context, self._finder, state.survey, working, state.requests[purpose])
+            for purpose in set(chosen.values())
+        }
+        last_start, deadline = state.at(NEW_BUCKETS_SHARE), state.at(BUCKETS_SHARE)
         last_repeat = min(last_start, self._clock.monotonic() + REPEAT_SECONDS)
+        urgent = sum(purpose is not Purpose.REPEATED_BUCKET for purpose in chosen.values())
+        share = min(TURN_VERSIONS_MAX, max(TURN_VERSIONS_MIN, URGENT_VERSIONS // max(1, urgent)))
 
-        async def attempt(turn: tuple[str, float, int]) -> None:
-            name, begin_by, versions = turn
-            if self._clock.monotonic() < begin_by:
-                bucket, last = survey.buckets[name], state.last.buckets.get(name, BucketResult())
-                if result := await reader.try_bucket(
-                    bucket, survey.stocks[name], last, versions=versions, deadline=state.at(BUCKETS_SHARE)
-                ):
-                    state.buckets[name] = result
+        async def attempt(name: str) -> None:
+            is_repeat, reader = chosen[name] is Purpose.REPEATED_BUCKET, readers[chosen[name]]
+            if self._clock.monotonic() >= (last_repeat if is_repeat else last_start):
+                return
+            last, versions = state.last.buckets.get(name, BucketResult()), TURN_VERSIONS_MAX if is_repeat else share
+            result = await reader.try_bucket(name, last, versions=versions, deadline=deadline)
+            if result and not self._is_hurried_timeout(state, result, deadline):
+                state.buckets[name] = result
+            elif result or not reader.is_budget_spent:  # a bucket that the budget refused must still become overdue
+                self._inconclusive[state.name_bucket_trial(name), state.is_short] = state.began
 
-        share = min(TURN_VERSIONS_MAX, max(TURN_VERSIONS_MIN, URGENT_VERSIONS // max(1, len(urgent))))
-        turns = [(name, last_start, share) for name in urgent]
-        turns += ((name, last_repeat, TURN_VERSIONS_MAX) for name in due)
-        await for_each_concurrent(turns, attempt, at_once=AT_ONCE)
-        state.unused_requests += reader.requests
-        state.is_budget_spent |= reader.is_budget_spent
+        await for_each_concurrent(chosen, attempt, at_once=AT_ONCE)
+        for purpose, reader in readers.items():
+            state.requests[purpose] = reader.requests
+            state.is_budget_spent |= reader.is_budget_spent

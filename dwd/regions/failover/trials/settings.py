@@ -11,8 +11,8 @@ TRIAL_BUDGET = Setting(
     since=gates.READINESS_TRIALS,
     affects=(
         "How many requests an hour this region may send to remote tiers and Vault, to try whether it could take over "
-        "from another region. Samples of buckets use at most half. What cannot be tried within the budget becomes "
-        "unknown, so that the region is not ready."
+        "from another region. Repeats of recent successes use at most half. What cannot be tried within the budget "
+        "becomes unknown, so that the region is not ready."
     ),
     portable=False,
 )

@@ -1,16 +1,20 @@
-"""Stores the results of readiness trials and their budget in the control group, so that all nodes share them."""
+"""Stores the results of readiness trials and their budget in the control group, so that all nodes share them.
+
+The records need no version gate: earlier releases read records only by kind, so they never see these.
+"""
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Collection
-from dataclasses import replace
+from collections.abc import Collection, Mapping
+from dataclasses import field, replace
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.regions.failover.core.trial_results import HOUR_MS, Results
+from dwd.regions.failover.trials.budget import Purpose, divide_budget
 from dwd.regions.failover.trials.settings import TRIAL_BUDGET
 from dwd.runtime.concurrency import map_concurrent
 
@@ -30,11 +34,10 @@ class Spending:
 
 @frozen
 class Grant:
-    """Requests that were taken from the budget of `hour`, for dependencies and for samples of buckets."""
+    """Requests that were taken from the budget of `hour`."""
 
     hour: int = 0
-    dependencies: int = 0
-    samples: int = 0
+    requests: Mapping[Purpose, int] = field(default_factory=dict)
 
 
 class TrialStore:
@@ -75,22 +78,18 @@ class TrialStore:
 
         await map_concurrent(pages, save_page)
 
-    async def reserve(self, *, dependencies: int, samples: int) -> Grant:
-        """Takes up to that many requests from this hour's budget.
-
-        Samples get nothing from its second half, so that many buckets cannot keep a failed tier from being noticed.
-        """
+    async def reserve(self, wanted: Mapping[Purpose, int], *, per_round: int) -> Grant:
+        """Takes up to that many requests from this hour's budget, as `divide_budget` allows."""
         budget, grant = TRIAL_BUDGET.effective_value(self._meta.view.topology()), Grant()
 
         def take(old: Spending | None) -> Spending:
             nonlocal grant
             hour = self._clock.unix_ms() // HOUR_MS
             spent = old.requests if old and old.hour == hour else 0
-            first = max(0, min(dependencies, budget - spent))
-            grant = Grant(hour=hour, dependencies=first, samples=max(0, min(samples, budget // 2 - spent - first)))
-            return Spending(hour=hour, requests=spent + first + grant.samples)
+            grant = Grant(hour=hour, requests=divide_budget(wanted, budget=budget, spent=spent, per_round=per_round))
+            return Spending(hour=hour, requests=spent + sum(grant.requests.values()))
 
-        if dependencies or samples:
+        if any(wanted.values()):
             await self._spending.update(_SPENT, take)
         return grant
 

@@ -61,7 +61,8 @@ async def survey_buckets(meta: MetaClient, clock: Clock, *, deadline: float) -> 
     await map_concurrent(shards, read_shard)
     stocks = {
         name: Stock(
-            contents=" ".join((f"{buckets[name].created:x}", *sorted(used))), tiers=sum(map(is_remote_tier, used))
+            contents=" ".join((f"{buckets[name].created:x}", *sorted(used))),
+            tiers=tuple(filter(is_remote_tier, sorted(used))),
         )
         for name, used in sorted(schemes.items())
     }

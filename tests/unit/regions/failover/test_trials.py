@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 from dataclasses import dataclass, replace
-from unittest.mock import AsyncMock, patch
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -34,7 +35,8 @@ from dwd.regions.failover.core.trial_results import (
     describe_age,
 )
 from dwd.regions.failover.messages import AskTrials
-from dwd.regions.failover.trials import runner, samples, survey
+from dwd.regions.failover.trials import dependencies, runner, samples, survey, tier_blocks
+from dwd.regions.failover.trials.budget import Purpose, divide_budget
 from dwd.regions.failover.trials.settings import TRIAL_BUDGET
 from dwd.regions.failover.unplanned import FenceKind
 from dwd.regions.membership.ports import UNKNOWN_METHOD
@@ -63,10 +65,15 @@ class Standby:
         await self.put(key, storage_class="GLACIER")
         await self.site.settle()
 
+    def build_runner(self):
+        return runner.TrialRunner(self.context, self.site.store, self.site.depots, node_name="n1")
+
     async def run(self, seconds=60, age_ms_max=0):
         """Uses a new runner each time, as if another node were asked."""
-        trials = runner.TrialRunner(self.context, self.site.store, self.site.depots, node_name="n1")
-        return await trials.run(seconds, age_ms_max)
+        return await self.build_runner().run(seconds, age_ms_max)
+
+    def count_listings(self):
+        return patch.object(self.site.depots, "list_names", wraps=self.site.depots.list_names)
 
     async def list_problems(self, bucket="bkt", **limits):
         return (await self.run(**limits)).list_problems(bucket)
@@ -113,7 +120,7 @@ async def test_tier_that_breaks_or_is_mended_is_noticed_at_once(standby):
     assert "could not read from tier far/cold/blocks" in report.list_problems("bkt")[0]
     assert not report.list_problems("warm")
     standby.site.far.failure = None
-    assert not await standby.list_problems(age_ms_max=10**9)
+    assert not await standby.list_problems()
 
 
 async def test_emptied_tier_is_noticed_although_no_sample_is_in_it(standby):
@@ -125,20 +132,22 @@ async def test_emptied_tier_is_noticed_although_no_sample_is_in_it(standby):
 
 
 async def test_unreadable_sample_is_reported_until_it_is_gone(standby):
-    await standby.archive("lost")
+    await standby.archive("a-secret")
     (key,) = await standby.site.keys_there()
     await standby.site.there.delete(ADMIN, "cold", key, deadline=soon())
     await standby.archive("whole")
     with patch.object(samples.secrets, "choice", lambda rows: rows[0]):
         assert "sample of bkt" in (await standby.list_problems())[0]
     with patch.object(samples.secrets, "choice", lambda rows: rows[-1]):
-        assert "'lost'" in (await standby.list_problems())[0]
-        await standby.site.service.delete(ADMIN, "bkt", "lost", deadline=soon())
+        (problem,) = await standby.list_problems()
+        assert ("an object in class GLACIER" in problem, "a-secret" in problem) == (True, False)
+        await standby.site.service.delete(ADMIN, "bkt", "a-secret", deadline=soon())
         assert not await standby.list_problems()
 
 
 @pytest.mark.slow
-async def test_hung_tier_gives_an_answer(standby):
+async def test_hung_tier_gives_an_answer(standby, monkeypatch):
+    monkeypatch.setattr(runner, "FULL_ROUND_SECONDS", 4)
     await standby.archive("cold")
     with patch.object(standby.site.depots, "list_names", lambda *_: asyncio.Event().wait()):
         assert any("tier" in each and "in time" in each for each in await standby.list_problems(seconds=4))
@@ -185,8 +194,121 @@ async def test_requests_to_tiers_stay_within_the_budget(standby):
         assert "has not recently tried to read from tier" in (await standby.list_problems())[0]
         await standby.meta.control(SetSetting(name=TRIAL_BUDGET.name, value="9"), deadline=soon())
         reports = [await standby.run() for _ in range(6)]
-    assert reads.call_count + listings.call_count == 9
+    assert reads.call_count + listings.call_count == 3
     assert (reports[-1].gaps, reports[-1].is_budget_spent) == ((), True)
+
+
+async def test_checks_in_a_loop_leave_requests_for_new_buckets_and_the_schedule(standby):
+    await standby.archive("cold")
+    await standby.meta.control(SetSetting(name=TRIAL_BUDGET.name, value="24"), deadline=soon())
+    for _ in range(12):
+        await standby.run()
+    await standby.site.service.create_bucket(ADMIN, "new", deadline=soon())
+    await standby.put("key", bucket="new", storage_class="GLACIER")
+    await standby.site.settle()
+    assert not (await standby.run()).gaps
+    standby.site.far.failure = AWAY
+    with patch.object(runner, "OVERDUE_MS", 0):
+        assert "could not read from tier" in (await standby.list_problems(age_ms_max=1))[0]
+
+
+def test_only_overdue_dependencies_get_the_last_of_the_budget():
+    def grant(purpose):
+        return divide_budget({purpose: 10**6}, budget=3_000, spent=0, per_round=2)[purpose]
+
+    assert [grant(purpose) for purpose in Purpose] == [3_000, 1_875, 1_500, 2_250, 1_875, 750]
+    wanted = {Purpose.OVERDUE_BUCKET: 10**6, Purpose.REPEATED_DEPENDENCY: 2}
+    assert divide_budget(wanted, budget=3_000, spent=0, per_round=2)[Purpose.REPEATED_DEPENDENCY] == 2
+
+
+async def test_concurrent_askers_share_a_round_that_outlives_the_first(standby):
+    await standby.archive("cold")
+    trials = standby.build_runner()
+    with standby.count_listings() as listings:
+        first, *others = (standby.context.tasks.spawn(trials.run(60, 0), name="ask") for _ in range(4))
+        await asyncio.sleep(0)
+        first.cancel()
+        assert [report.gaps for report in await asyncio.gather(*others)] == [()] * 3
+    assert listings.call_count == 1
+
+
+async def test_lasting_gap_is_retried_alone_and_not_by_every_asker(standby):
+    await standby.archive("cold")
+    standby.site.far.failure = AWAY
+    trials = standby.build_runner()
+    await trials.run(60, 0)
+    with standby.count_listings() as listings, patch.object(dependencies, "Upload") as probes:
+        with patch.object(samples, "GetObject") as reads:
+            assert (await trials.run(60, 10**9)).has_failures
+        assert (listings.call_count, reads.call_count) == (0, 0)
+        standby.site.far.failure = None
+        with patch.object(runner, "RETRY_MS", 0):
+            assert not (await trials.run(60, 10**9)).gaps
+        assert (listings.call_count, probes.call_count) == (1, 0)
+
+
+async def test_skipped_sample_is_no_success(standby):
+    await standby.archive("cold")
+    standby.site.far.failure = AWAY
+    assert "has not recently read samples of bkt" in await standby.list_problems()
+
+
+@pytest.mark.slow
+async def test_timeout_in_a_short_round_keeps_the_last_result(standby):
+    await standby.archive("cold")
+    await standby.run()
+
+    async def hang(*_arguments, **_keywords):
+        await asyncio.Event().wait()
+
+    with patch.object(standby.site.far, "open", hang):
+        assert not (await standby.run(seconds=2)).gaps
+    assert not await standby.list_problems(age_ms_max=10**9)
+
+
+async def test_tier_is_read_although_its_first_page_has_no_replicated_block(standby):
+    await standby.archive("cold")
+    others = AsyncMock(return_value=tuple(f"{number:032x}" for number in range(100)))
+    with patch.object(standby.site.depots, "list_names", others):
+        assert not await standby.list_problems()
+        standby.site.far.failure = AWAY
+        assert "could not read from tier" in (await standby.list_problems())[0]
+
+
+async def test_bucket_is_read_in_a_tier_that_no_sampled_version_is_in(standby):
+    await standby.put("a", b"x")
+    await standby.archive("z")
+    (key,) = await standby.site.keys_there()
+    await standby.site.there.delete(ADMIN, "cold", key, deadline=soon())
+    await standby.site.service.create_bucket(ADMIN, "whole", deadline=soon())
+    await standby.put("key", bucket="whole", storage_class="GLACIER")
+    await standby.site.settle()
+    with patch.object(runner, "TURN_VERSIONS_MAX", 1):
+        report = await standby.run()
+    assert [(gap.buckets, gap.has_failed) for gap in report.gaps] == [({"bkt"}, True)]
+
+
+async def test_search_for_a_rare_block_continues_and_stays_where_it_found_one(standby):
+    for key in "abcd":
+        await standby.put(key)
+    await standby.archive("z")
+    found = await survey.survey_buckets(standby.meta, CLOCK, deadline=soon())
+    (scheme,) = found.tiers
+    out_of_time = Mock(monotonic=Mock(side_effect=itertools.count(soon())))
+    finder, keys = tier_blocks.TierBlockFinder(standby.meta, out_of_time), []
+    with patch.object(tier_blocks, "QUERY_PAGE_MAX", 1):
+        for _ in range(8):
+            try:
+                keys.append((await finder.find(found, "bkt", scheme, soon())).key)
+            except tier_blocks.NotTriedError:
+                keys.append("")
+    assert keys == sorted(keys)
+    assert keys[-2:] == ["z", "z"]
+
+
+def test_key_is_removed_from_an_error():
+    error = Unavailable("remote.unreachable", "cannot read bkt/a or 'a' at all")
+    assert samples.describe_error(error, "a") == "cannot read bkt/KEY or KEY at all"
 
 
 async def test_recent_successes_are_shared_and_not_repeated(standby):
