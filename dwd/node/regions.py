@@ -322,6 +322,11 @@ class NodeRegions:
         """Returns why load balancers should send clients to another region, or an empty string."""
         return self._explain_isolation(federation) or self._catch_up.why_diverted(federation)
 
+    def answer_probe(self, federation: Federation) -> str:
+        """Notes that a load balancer has reached this node, and returns `explain_diversion`."""
+        self._catch_up.presence.note_probe()
+        return self.explain_diversion(federation)
+
     def _explain_isolation(self, federation: Federation) -> str:
         if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:
             return ""

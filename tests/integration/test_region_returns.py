@@ -57,6 +57,26 @@ def writing(world, region):
         thread.join()
 
 
+@contextmanager
+def balancing(world, region, *names):
+    """Probes the nodes as a load balancer does, for at least six seconds. Yields the answers so far."""
+    stop, answers = threading.Event(), []
+
+    def run():
+        while not stop.wait(0.5):
+            answers.append(probe(world, region, *names))
+
+    until(f"{region} takes clients", lambda: probe(world, region, *names) == {200})
+    thread = threading.Thread(target=run)
+    thread.start()
+    try:
+        until("the probes are regular", lambda: len(answers) > 12)
+        yield answers
+    finally:
+        stop.set()
+        thread.join()
+
+
 @pytest.fixture
 def world(tmp_path):
     with obeying_switch(), federation(tmp_path) as made:
@@ -77,6 +97,27 @@ def test_region_has_what_it_missed_once_it_passes_under_continuous_writes(world,
         require_complete_once_passing(world, "eu", keys)
     assert "returned" not in reasons(world, "eu")
     assert probe(world, "us") == {200}
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_region_catches_up_after_a_cut_of_its_uplink_but_not_of_the_link_alone(tmp_path, nodes):
+    with obeying_switch(), federation(tmp_path, nodes=nodes) as world:
+        world.bucket(BUCKET)
+        world.dwctl("us", "geo", "bandwidth", "eu", "500KB/s").good()
+        with balancing(world, "us") as in_us:
+            with balancing(world, "eu", "n1") as in_eu:  # the other nodes cannot notice a cut
+                world.cut("eu", "us")
+                keys = write(world, "us", "missed", 15)
+                write(world, "eu", "apart", 1)
+                until("eu misses us", lambda: "unhealthy" in world.dwctl("eu", "region", "health").out)
+            assert set().union(*in_eu) == {200}
+            rounds = len(in_us)
+            until("the balancer has missed eu for long", lambda: len(in_us) > rounds + 22)
+            world.heal("eu", "us")
+            assert probe(world, "eu", "n1") == {503}
+            until("status shows the return", lambda: "takes no clients until" in reasons(world, "eu"))
+            require_complete_once_passing(world, "eu", keys)
+        assert set().union(*in_us) == {200}
 
 
 def test_override_ends_the_wait_for_paused_replication_for_one_return(world):

@@ -42,7 +42,7 @@ def make_rest_server(background: Background, context: FeatureContext, tls: Reloa
         health,
         lambda: None if view.topology_or_none() is None else view.federation(),
         weight.compute_percent,
-        background.regions.explain_diversion,
+        background.regions.answer_probe,
     )
     authenticator = Authenticator(ControlTokens(view, context.meta.freshness), node_context.clock)
     health_endpoints = (*build_probe_endpoints(health), *region)

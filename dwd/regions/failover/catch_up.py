@@ -23,7 +23,7 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.records import retry_on_conflict
 from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.failover.core import returns
-from dwd.regions.failover.core.return_text import describe_return
+from dwd.regions.failover.core.return_text import describe_return, explain_early_end
 from dwd.regions.failover.core.returns import Count, PeerAnswer, Phase, Return, ReturnStatus, Source
 from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.presence import RECORD, Presence
@@ -212,25 +212,28 @@ class CatchUp:
         now = self._clock.unix_ms()
         if after.phase is before.phase:
             return None
-        if after.phase is not Phase.CURRENT:
-            text = describe_return(after, federation, now)
+        if text := describe_return(after, federation, now) or explain_early_end(after, federation):
             return RecordEvent(kind="region.behind", text=text, severity=Severity.WARNING)
         took = format_duration(max(0, now - after.began_unix_ms) / 1000)
         text = f"Region {federation.own.name} caught up {took} after it returned, apart from any dead letters"
         return RecordEvent(kind="region.current", text=text, severity=Severity.INFO)
 
     async def _report_status(self, _asker: Region, _request: AskReturnStatus) -> ReturnStatus:
-        if self.is_open is None or not (self.presence.is_confirmed() or self._is_overdue() or self._is_bystander()):
+        if self.is_open is None or not await self._can_speak_for_region():
             raise Unavailable(NOT_SERVING, "this node is not in service")
         state = self.presence.read_local().latest
         phase = Phase.STANDING_IN if self._is_overdue() else state.phase
         is_open = (federation := self._meta.view.federation()) is not None and await self.is_open(federation)
         return ReturnStatus(phase=phase, is_open=is_open, lacking=state.count_lacking())
 
-    def _is_bystander(self) -> bool:
-        """Returns whether this node takes no clients in a working region. It may still be the only endpoint."""
-        has_quorum = self._meta.freshness.is_fresh()
-        return has_quorum and not self.presence.is_in_service() and len(self._meta.view.topology().nodes) > 1
+    async def _can_speak_for_region(self) -> bool:
+        """A node that takes no clients may be the only endpoint, so it answers as long as another node serves."""
+        if self.presence.is_in_service():
+            return self.presence.is_confirmed() or self._is_overdue()
+        if self._meta.freshness.is_fresh() and len(self._meta.view.topology().nodes) > 1:
+            with suppress(DwError):
+                return await self.presence.is_served_by_another_node()
+        return False
 
     def _read_gauge(self) -> metrics.Reading:
         """Leaves out a region that only waits for an answer while it takes clients, since RegionDown covers that."""

@@ -11,9 +11,11 @@ is even further behind still acknowledges writes after the failover has stopped 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from dwd.base import gates
 from dwd.base.clock import Clock
-from dwd.base.regions import Federation
+from dwd.base.regions import Federation, Region
 from dwd.base.units import format_duration
 from dwd.meta.codec import decode_value
 from dwd.meta.view import ControlView
@@ -69,6 +71,12 @@ class Isolation:
         refuses = get_isolation_policy(self._view, federation) is WhenCutOff.REFUSE_WRITES
         reason = self.why_diverted(federation) if refuses else ""
         return reason and f"{reason}, so it rejects writes"
+
+    def reaches_any(self, federation: Federation, regions: Iterable[Region]) -> bool:
+        """Returns whether one of `regions` answered its last probe, or has not been probed yet."""
+        if (report := self._read_own_report(federation)) is None:
+            return True
+        return any((seen := report.find_observation(region.number)) is None or not seen.trouble for region in regions)
 
     def _read_own_report(self, federation: Federation) -> RegionReport | None:
         """Returns this region's reachability report, or None if it is missing or from release 1.1 or earlier."""

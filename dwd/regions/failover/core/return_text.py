@@ -25,6 +25,17 @@ def describe_return(state: Return, federation: Federation, now_unix_ms: int) -> 
     return f"{returned}, and takes clients {why}, but may serve outdated objects: {lacks}"
 
 
+def explain_early_end(state: Return, federation: Federation) -> str:
+    """Returns why a return that has just ended leaves the region without some changes, or an empty string."""
+    own = federation.own
+    if own.seeding or own.state in {RegionState.FENCED, RegionState.REMOVED}:
+        why = "being seeded" if own.seeding else own.state.name.lower()
+        return f"Region {own.name} stopped catching up because it is {why}, and may still lack changes"
+    peers = [federation.charter.region_by_number(number) for number in state.abandoned]
+    names = " and ".join(f"{peer.name} ({peer.state.name.lower()})" for peer in peers)
+    return names and f"Region {own.name} no longer waits for {names}, and may lack changes from there"
+
+
 def _describe_source(source: Source, federation: Federation, now_unix_ms: int) -> str:
     peer = federation.charter.region_by_number(source.region)
     if source.count is None:

@@ -23,6 +23,8 @@ WAIT_MS = 10_000
 """How long a region waits for one that does not answer, or for any region to take clients."""
 UNSERVED_MS_MAX = 2 * WAIT_MS
 """How long it waits while no region takes clients, if another returning region lacks less and should go first."""
+BRIEF_WAIT_MS = 30_000
+"""How long a region waits after a brief outage. What it lacks by then is mostly backlog from before the outage."""
 CLOSE_MS = 3_000
 """The lag that counts as ordinary. A round that took no longer is the last one."""
 ROUND_SHARE = 0.75
@@ -84,14 +86,14 @@ class Source:
 
     region: int
     is_owed: bool = True
-    """Whether this region may still lack changes up to the first mark."""
+    """Whether this region may still lack changes up to the first mark, or has given up waiting for a later one."""
     count: Count | None = None
     """The latest count of this round."""
     first_bytes: int = 0
     first_unix_ms: int = 0
     """When this round first counted, and found `first_bytes`."""
     silent_unix_ms: int = 0
-    """Since when the region has not answered, or 0."""
+    """Since when the region has neither given a count nor said that it takes clients, or 0."""
 
     @property
     def is_reached(self) -> bool:
@@ -111,6 +113,10 @@ class Return:
     """The time limit of this round. It is 0 for the first round, which has none."""
     unserved_unix_ms: int = 0
     """Since when no other region has taken clients while this one was catching up, or 0."""
+    is_brief: bool = False
+    """Whether the outage lasted only seconds. The region then waits at most BRIEF_WAIT_MS, and never steps back."""
+    abandoned: tuple[int, ...] = ()
+    """The regions whose changes it lacked when it stopped waiting for them, because of a failover or a removal."""
 
     def find_source(self, region: int) -> Source:
         return next((source for source in self.sources if source.region == region), Source(region=region))
@@ -120,9 +126,14 @@ class Return:
         return sum(source.count.arrears.operations for source in self.sources if source.is_owed and source.count)
 
 
-def begin(now_unix_ms: int) -> Return:
-    """Returns the state of a region that has just come back. Nothing of an earlier return applies any longer."""
-    return Return(phase=Phase.CATCHING_UP, began_unix_ms=now_unix_ms, round_unix_ms=now_unix_ms)
+def begin(now_unix_ms: int, *, briefly_after: Return | None = None) -> Return:
+    """Returns the state of a region that has just come back.
+
+    After a brief outage, `briefly_after` is the previous state. Such an outage never shortens the wait for a long one.
+    """
+    last = briefly_after
+    is_brief = last is not None and (last.is_brief or last.phase in {Phase.CURRENT, Phase.OVERRIDDEN})
+    return Return(phase=Phase.CATCHING_UP, began_unix_ms=now_unix_ms, round_unix_ms=now_unix_ms, is_brief=is_brief)
 
 
 def advance(state: Return, answers: Sequence[PeerAnswer], *, own: int, now_unix_ms: int) -> Return:
@@ -130,10 +141,11 @@ def advance(state: Return, answers: Sequence[PeerAnswer], *, own: int, now_unix_
     if state.phase is Phase.CURRENT:
         return state
     sources = tuple(_update_source(state.find_source(answer.region), answer, now_unix_ms) for answer in answers)
-    state = replace(state, sources=sources)
+    lacking = {*state.abandoned, *(source.region for source in state.sources if not source.is_reached)}
+    state = replace(state, sources=sources, abandoned=tuple(sorted(lacking - {source.region for source in sources})))
     if state.phase is Phase.CATCHING_UP:
         return _catch_up(state, answers, own, now_unix_ms)
-    if state.phase is Phase.STANDING_IN and any(map(_should_step_back, sources, answers)):
+    if state.phase is Phase.STANDING_IN and not state.is_brief and any(map(_should_step_back, sources, answers)):
         return replace(state, phase=Phase.CATCHING_UP, round_unix_ms=now_unix_ms, round_ms_max=0)
     return _take_clients(state)
 
@@ -148,8 +160,10 @@ def estimate_seconds(source: Source, now_unix_ms: int) -> float | None:
 
 
 def _update_source(source: Source, answer: PeerAnswer, now_unix_ms: int) -> Source:
-    is_silent = answer.status is None and answer.count is None
+    is_silent = not source.is_reached and answer.count is None and not (answer.status and answer.status.takes_clients)
     source = replace(source, silent_unix_ms=(source.silent_unix_ms or now_unix_ms) if is_silent else 0)
+    if _measure_ms(source.silent_unix_ms, now_unix_ms) >= WAIT_MS:
+        return replace(source, is_owed=True)
     if answer.count is None or source.is_reached:
         return source
     if source.count is None:
@@ -161,18 +175,17 @@ def _update_source(source: Source, answer: PeerAnswer, now_unix_ms: int) -> Sour
 def _catch_up(state: Return, answers: Sequence[PeerAnswer], own: int, now_unix_ms: int) -> Return:
     is_served = any(answer.status and answer.status.takes_clients for answer in answers)
     state = replace(state, unserved_unix_ms=0 if is_served else state.unserved_unix_ms or now_unix_ms)
-    awaited = [
-        source
-        for source in state.sources
-        if not source.is_reached and _measure_ms(source.silent_unix_ms, now_unix_ms) < WAIT_MS
-    ]
+    wait_ms = UNSERVED_MS_MAX if _should_go_second(state, answers, own) else WAIT_MS
+    is_late = state.is_brief and _measure_ms(state.began_unix_ms, now_unix_ms) >= BRIEF_WAIT_MS
+    if is_late or _measure_ms(state.unserved_unix_ms, now_unix_ms) >= wait_ms:
+        sources = tuple(replace(source, is_owed=not source.is_reached) for source in state.sources)
+        return _take_clients(replace(state, sources=sources))
     round_ms = _measure_ms(state.round_unix_ms, now_unix_ms)
-    if state.round_ms_max and (round_ms >= state.round_ms_max or not is_served):
+    if not answers or (state.round_ms_max and round_ms >= state.round_ms_max):
         return _take_clients(state)
-    if awaited:
-        wait_ms = UNSERVED_MS_MAX if _should_go_second(state, answers, own) else WAIT_MS
-        return _take_clients(state) if _measure_ms(state.unserved_unix_ms, now_unix_ms) >= wait_ms else state
-    if round_ms <= CLOSE_MS or not is_served:
+    if any(not each.is_reached and _measure_ms(each.silent_unix_ms, now_unix_ms) < WAIT_MS for each in state.sources):
+        return state
+    if round_ms <= CLOSE_MS:
         return _take_clients(state)
     sources = tuple(source if source.is_owed else replace(source, count=None) for source in state.sources)
     return replace(state, sources=sources, round_unix_ms=now_unix_ms, round_ms_max=int(round_ms * ROUND_SHARE))
@@ -180,7 +193,7 @@ def _catch_up(state: Return, answers: Sequence[PeerAnswer], own: int, now_unix_m
 
 def _take_clients(state: Return) -> Return:
     if not any(source.is_owed for source in state.sources):
-        return Return(began_unix_ms=state.began_unix_ms)
+        return Return(began_unix_ms=state.began_unix_ms, abandoned=state.abandoned)
     phase = Phase.OVERRIDDEN if state.phase is Phase.OVERRIDDEN else Phase.STANDING_IN
     return replace(state, phase=phase, unserved_unix_ms=0)
 

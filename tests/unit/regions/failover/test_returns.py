@@ -12,7 +12,7 @@ from dwd.features.upgrade.regions.core.claims import list_takeover_regions
 from dwd.regions.failover.core import returns
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import Arrears, Observation, Outlook, RegionReport
-from dwd.regions.failover.core.return_text import describe_return
+from dwd.regions.failover.core.return_text import describe_return, explain_early_end
 from dwd.regions.failover.core.returns import Count, PeerAnswer, Phase, Return, ReturnStatus
 
 START = 1_000_000
@@ -75,8 +75,9 @@ def test_region_that_lacks_more_lets_the_other_go_first():
     assert after((0, other), (20, other)).phase is Phase.STANDING_IN
 
 
-def test_dead_third_region_does_not_keep_a_region_out():
-    answers = (answer(0), PeerAnswer(region=3))
+@pytest.mark.parametrize("status", [None, ReturnStatus(is_open=False), CATCHING_UP])
+def test_third_region_that_neither_counts_nor_serves_does_not_keep_a_region_out(status):
+    answers = (answer(0), PeerAnswer(region=3, status=status))
     assert after((0, *answers), (10, *answers), (11, *answers)).phase is Phase.STANDING_IN
 
 
@@ -99,6 +100,51 @@ def test_override_holds_until_the_region_is_current():
     state = after((1, answer(5, has_our_changes=True)), state=replace(returns.begin(START), phase=Phase.OVERRIDDEN))
     assert state.phase is Phase.OVERRIDDEN
     assert after((2, answer(0)), state=state).phase is Phase.CURRENT
+
+
+@pytest.mark.parametrize("counted", [(), ((601, answer(500)),)])
+def test_missed_answers_in_a_later_round_make_a_stand_in_after_the_usual_wait(counted):
+    silent = PeerAnswer(region=2)
+    state = after((0, answer(60)), (600, answer(0)), *counted, (602, silent), (611, silent))
+    assert state.phase is Phase.CATCHING_UP
+    assert after((612, answer(400)), (650, answer(300)), state=state).phase is Phase.CATCHING_UP
+    state = after((612, silent), state=state)
+    assert state.phase is Phase.STANDING_IN
+    assert after((700, answer(0)), state=state).phase is Phase.CURRENT
+
+
+def test_region_that_falls_silent_in_a_later_round_is_still_owed_while_a_third_serves():
+    answers = (answer(0), PeerAnswer(region=3))
+    state = after((0, answer(60), answer(0, region=3)), (600, answer(0), answer(0, region=3)), (601, *answers))
+    assert after((611, *answers), (612, *answers), state=state).phase is Phase.STANDING_IN
+
+
+def test_wait_after_a_brief_outage_is_limited():
+    backlog = answer(5, has_our_changes=True)
+    state = after((0, backlog), (29, backlog), state=returns.begin(START, briefly_after=Return()))
+    assert state.phase is Phase.CATCHING_UP
+    assert after((30, backlog), (31, backlog), state=state).phase is Phase.STANDING_IN
+
+
+def test_brief_outage_does_not_shorten_the_wait_for_a_long_one():
+    state = returns.begin(START, briefly_after=after((0, answer(5))))
+    assert after((0, answer(5)), (600, answer(5)), state=state).phase is Phase.CATCHING_UP
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "lacked", "text"),
+    [
+        ("ACTIVE", "FENCED", 5, "Region eu no longer waits for us (fenced), and may lack changes from there"),
+        ("ACTIVE", "REMOVED", 5, "Region eu no longer waits for us (removed), and may lack changes from there"),
+        ("FENCED", "ACTIVE", 5, "Region eu stopped catching up because it is fenced, and may still lack changes"),
+        ("ACTIVE", "FENCED", 0, ""),
+    ],
+)
+def test_return_that_a_failover_ends_is_not_called_caught_up(own, other, lacked, text):
+    eu, us = Region(number=1, name="eu", state=RegionState[own]), Region(number=2, name="us", state=RegionState[other])
+    federation = Federation(own=eu, charter=FederationConfig(identity="f", revision=1, regions=(eu, us)))
+    state = after((0, answer(lacked), answer(1, region=3)), (1, answer(1, region=3)), (2, answer(0, region=3)))
+    assert (state.phase, explain_early_end(state, federation)) == (Phase.CURRENT, text)
 
 
 def test_region_does_not_wait_for_one_that_was_failed_over_meanwhile():
