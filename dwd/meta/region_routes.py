@@ -39,17 +39,17 @@ class Route:
 class OutboundRoutes:
     """What this region knows about the way to another one."""
 
-    offered: tuple[str, ...] = ()
-    """The addresses at which that region's nodes listen, whether or not they can be reached from here."""
+    offered: tuple[Route, ...] = ()
+    """The listeners of that region's nodes, whether or not they can be reached from here."""
     configured: tuple[Route, ...] = ()
-    """The nodes that last answered at each of the region's endpoints."""
+    """The nodes that have lately answered at each of the region's endpoints."""
     fallbacks: tuple[Route, ...] = ()
     """The offered addresses that have answered, and lead to a node that no endpoint leads to."""
 
 
 @frozen
 class InboundRoutes:
-    """The routes on which another region reached this one in its last check."""
+    """The addresses at which another region reached this one in its last check, with the nodes lately seen there."""
 
     routes: tuple[Route, ...] = ()
     is_proxied: bool = False

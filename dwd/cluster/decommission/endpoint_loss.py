@@ -29,7 +29,7 @@ class EndpointLoss:
     text: str
     commands: tuple[str, ...]
     is_certain: bool
-    """False if it is not known to which node an endpoint leads."""
+    """False if it is not known to which nodes an endpoint leads."""
 
 
 def judge_endpoint_loss(view: ControlView, stopped: Set[NodeId]) -> tuple[EndpointLoss, ...]:
@@ -48,9 +48,10 @@ def judge_endpoint_loss(view: ControlView, stopped: Set[NodeId]) -> tuple[Endpoi
         nodes = {route.node for route in routes}
         if nodes & alive:
             continue
-        if UNIDENTIFIED not in nodes or not may_listen & alive:
+        is_direct = all(listeners.get(route.node) == route.address for route in routes)
+        if is_direct or not may_listen & alive:
             cut[peer] = routes
-        elif may_listen - alive - nodes:
+        elif UNIDENTIFIED not in nodes or may_listen - alive - nodes:
             doubtful[peer] = routes
     findings = []
     for is_certain, peers in ((True, cut), (False, doubtful)):
@@ -94,7 +95,8 @@ def _describe_cause(
     names = join_first_few(row.name for row in suspects if row.node in reached or UNIDENTIFIED in reached)
     endpoints = f"the only endpoint{'s' if len(addresses) > 1 else ''} of {own.name} for {_join(peers)}"
     verb = "would go" if is_certain else "may go"
-    return f"{endpoints} ({join_first_few(addresses)}) {verb} with {names or 'a node that was removed'}"
+    doubt = "" if is_certain else ", unless a load balancer or proxy there also leads to another node"
+    return f"{endpoints} ({join_first_few(addresses)}) {verb} with {names or 'a node that was removed'}{doubt}"
 
 
 def _list_effects(view: ControlView, federation: Federation, peers: Collection[Region]) -> Iterator[str]:

@@ -71,9 +71,9 @@ class AskNodeId(Ask[NodeIdReply]):
 
 @frozen
 class ListenerAddresses:
-    """Addresses at which the nodes of a region listen for other regions."""
+    """Nodes of a region, and the addresses at which they listen for other regions."""
 
-    addresses: tuple[str, ...]
+    listeners: tuple[Route, ...]
 
 
 @frozen

@@ -7,21 +7,22 @@ so that `dwctl what-if` there knows which nodes the others depend on.
 
 Invariants:
 * No request waits for an address that has never answered.
-* A node that an endpoint leads to is never dialed at another address, and `region_proxies` are never bypassed.
+* A node that has answered at an endpoint is not dialed at another address, and `region_proxies` are never bypassed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from ipaddress import ip_address
 from itertools import zip_longest
 from typing import Protocol
 
-from dwd.base import gates
+from dwd.base import backoff, gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, hex_id
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta import region_routes
 from dwd.meta.client import MetaClient
@@ -41,6 +42,10 @@ OFFERED_MAX = 8
 ROUTES_MAX = 64
 CONNECTIONS_PER_PROXY = 3
 """How often a check connects to an address that is no node's own, since it may be a load balancer."""
+REMEMBER_SECONDS = 600.0
+"""How long an endpoint is taken to lead to a node while only other nodes answer there."""
+RETRY_SECONDS_MAX = 300.0
+"""The longest pause between two connections to an offered address that has never answered."""
 
 
 class Dialer(Links, Protocol):
@@ -55,6 +60,29 @@ class Dialer(Links, Protocol):
         ...
 
 
+@dataclass(slots=True, kw_only=True)
+class _Attempts:
+    """What the leader remembers of its connections to one region. Times are monotonic seconds."""
+
+    answered_at: dict[Route, float] = field(default_factory=dict)
+    retries: dict[Route, tuple[float, float]] = field(default_factory=dict)
+    """For each listener that has never answered, the last pause and the time of the next connection."""
+
+    def list_recent(self, known: Iterable[Route], reached: Iterable[Route], now: float) -> set[Route]:
+        """Records the answers, and returns the routes that have not expired. A new leader times them from now."""
+        self.answered_at = {route: self.answered_at.get(route, now) for route in known} | dict.fromkeys(reached, now)
+        return {route for route, at in self.answered_at.items() if now - at < REMEMBER_SECONDS}
+
+    def select_due(self, listeners: Sequence[Route], fallbacks: Collection[Route], now: float) -> list[Route]:
+        """Returns the listeners to connect to now. The pause doubles for each that is no fallback yet."""
+        self.retries = {route: self.retries.get(route, (0.0, now)) for route in listeners if route not in fallbacks}
+        due = [route for route in listeners if route in fallbacks or self.retries[route][1] <= now]
+        for route in self.retries.keys() & due:
+            pause = backoff.double_pause(self.retries[route][0], CHECK_SECONDS, RETRY_SECONDS_MAX)
+            self.retries[route] = (pause, now + pause)
+        return due
+
+
 class RouteFinder:
     """The worker that keeps the records of `dwd.meta.region_routes` current."""
 
@@ -66,6 +94,7 @@ class RouteFinder:
         self._listeners = Records(region_routes.LISTENERS, Listener, meta=meta, clock=clock)
         self._outbound = Records(region_routes.OUTBOUND, OutboundRoutes, meta=meta, clock=clock)
         self._inbound = Records(region_routes.INBOUND, InboundRoutes, meta=meta, clock=clock)
+        self._attempts: dict[RegionId, _Attempts] = {}
         self.listener: Address | None = None
         """The address to which this node's listener for other regions is bound."""
         links.serve(AskNodeId, self._serve_node_id)
@@ -87,6 +116,7 @@ class RouteFinder:
             await self._listeners.put(hex_id(self._node), Listener(address=address))
         if self._meta.leads(CONTROL_GROUP):
             others = federation.other_regions()
+            self._attempts = {each.number: self._attempts.get(each.number, _Attempts()) for each in others}
             await for_each_concurrent(others, self._check_routes, at_once=len(others))
             await self._remove_stale_records(federation)
         return Progress.IDLE
@@ -107,16 +137,21 @@ class RouteFinder:
         )
         with suppress(DwError):  # the region is unreachable, or runs release 1.4
             reply = await self._links.ask(region, AskListeners(), deadline=self._clock.monotonic() + CHECK_SECONDS)
-            offered = _select_dialable(reply.addresses, region)
-        direct = [
-            each for each in offered if each not in configured and self._are_fallbacks_allowed() and not is_proxied
-        ]
-        indirect = [each for each in configured if each not in offered] * (CONNECTIONS_PER_PROXY - 1)
-        reached = await self._connect_to_all(region, [*configured, *indirect, *direct])
-        routes = update_routes(known, offered, configured, reached)
+            offered = _select_dialable(reply.listeners, region)
+        own_addresses, attempts = {route.address for route in offered}, self._attempts[region.number]
+        indirect = [each for each in configured if each not in own_addresses] * (CONNECTIONS_PER_PROXY - 1)
+        reached = await self._connect_to_all(region, [*configured, *indirect])
+        recent = attempts.list_recent(known.configured, reached, self._clock.monotonic())
+        routes = update_routes(known, offered, configured, reached, recent)
+        if self._are_fallbacks_allowed() and not is_proxied:
+            candidates = _list_candidates(offered, configured, routes.configured)
+            due = attempts.select_due(candidates, known.fallbacks, self._clock.monotonic())
+            reached += await self._connect_to_all(region, [route.address for route in due])
+            routes = update_routes(known, offered, configured, reached, recent)
         if routes != known:
             await self._outbound.put(str(region.number), routes)
-        if usable := tuple(route for route in reached if route in {*routes.configured, *routes.fallbacks}):
+        answered = {route.address for route in reached}
+        if usable := tuple(route for route in (*routes.configured, *routes.fallbacks) if route.address in answered):
             with suppress(DwError):
                 report = ReportRoutes(routes=usable, is_proxied=is_proxied)
                 await self._links.ask(region, report, deadline=self._clock.monotonic() + CHECK_SECONDS)
@@ -150,12 +185,12 @@ class RouteFinder:
     async def _serve_listeners(self, _asker: Region, _request: AskListeners) -> ListenerAddresses:
         """Offers the addresses of some listeners, taken from the zones in turn."""
         listeners = region_routes.read_listeners(self._meta.view) if self._are_fallbacks_allowed() else {}
-        by_zone: dict[str, list[str]] = {}
+        by_zone: dict[str, list[Route]] = {}
         for row in self._meta.view.topology().nodes:
             if address := listeners.get(row.node):
-                by_zone.setdefault(row.domain.zone, []).append(address)
-        in_turn = [address for turn in zip_longest(*by_zone.values()) for address in turn if address]
-        return ListenerAddresses(addresses=tuple(in_turn[:OFFERED_MAX]))
+                by_zone.setdefault(row.domain.zone, []).append(Route(address=address, node=row.node))
+        in_turn = [route for turn in zip_longest(*by_zone.values()) for route in turn if route]
+        return ListenerAddresses(listeners=tuple(in_turn[:OFFERED_MAX]))
 
     async def _serve_report(self, asker: Region, report: ReportRoutes) -> NodeIdReply:
         routes = tuple(route for route in report.routes[:ROUTES_MAX] if _is_address(route.address))
@@ -166,25 +201,42 @@ class RouteFinder:
 
 
 def update_routes(
-    known: OutboundRoutes, offered: tuple[str, ...], configured: Sequence[str], reached: Sequence[Route]
+    known: OutboundRoutes,
+    offered: tuple[Route, ...],
+    configured: Sequence[str],
+    reached: Sequence[Route],
+    recent: Collection[Route] = (),
 ) -> OutboundRoutes:
-    """Returns what is known after a check. An address that did not answer keeps its routes: its node may return."""
+    """Returns what is known after a check.
+
+    An address that did not answer keeps its routes: its node may return. One that answered keeps those in `recent`,
+    because a load balancer shows only some of its nodes in each check.
+    """
     answered = {route.address for route in reached}
-    routes = {*reached, *(route for route in (*known.configured, *known.fallbacks) if route.address not in answered)}
-    ordered = sorted(routes, key=lambda route: (route.address, route.node))
-    endpoints = tuple(route for route in ordered if route.address in configured)[:ROUTES_MAX]
-    routed = {route.node for route in endpoints}
-    fallbacks = tuple(
-        route for route in ordered if routed and route.address in offered and route.node not in {*routed, UNIDENTIFIED}
+    kept = (
+        route
+        for route in (*known.configured, *known.fallbacks)
+        if route.address not in answered or (route in recent and route.node != UNIDENTIFIED)
     )
-    return OutboundRoutes(offered=offered, configured=endpoints, fallbacks=fallbacks)
+    ordered = sorted({*reached, *kept}, key=lambda route: (route.address, route.node))
+    endpoints = tuple(route for route in ordered if route.address in configured)[:ROUTES_MAX]
+    candidates = _list_candidates(offered, configured, endpoints)
+    return OutboundRoutes(
+        offered=offered, configured=endpoints, fallbacks=tuple(route for route in ordered if route in candidates)
+    )
 
 
-def _select_dialable(addresses: Iterable[str], region: Region) -> tuple[str, ...]:
+def _list_candidates(offered: Sequence[Route], configured: Sequence[str], endpoints: Sequence[Route]) -> list[Route]:
+    """Returns the listeners of the nodes that no endpoint leads to. There are none until an endpoint has answered."""
+    routed = {route.node for route in endpoints}
+    return [route for route in offered if routed and route.node not in routed and route.address not in configured]
+
+
+def _select_dialable(listeners: Iterable[Route], region: Region) -> tuple[Route, ...]:
     """Drops malformed addresses, and loopback addresses unless the region runs on this machine."""
     is_local = any(map(_is_loopback, region.endpoints))
-    dialable = (each for each in addresses if _is_address(each) and (is_local or not _is_loopback(each)))
-    return tuple(dict.fromkeys(dialable))[:OFFERED_MAX]
+    valid = (each for each in listeners if each.node != UNIDENTIFIED and _is_address(each.address))
+    return tuple(dict.fromkeys(each for each in valid if is_local or not _is_loopback(each.address)))[:OFFERED_MAX]
 
 
 def _is_address(text: str) -> bool:

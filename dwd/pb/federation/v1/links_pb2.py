@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import federation_pb2 as dwd_dot_meta_dot_v1_dot_federation__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/federation/v1/links.proto\x12\x11\x64wd.federation.v1\x1a\x1c\x64wd/meta/v1/federation.proto\"0\n\x0b\x43harterNews\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\"-\n\x08Greeting\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\";\n\x06\x42\x61llot\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"~\n\x0b\x41pplication\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x13\n\x0b\x61uthorities\x18\x03 \x01(\t\x12\x13\n\x0bhas_buckets\x18\x04 \x01(\x08\x12\x0f\n\x07version\x18\x05 \x01(\x03\x12\x10\n\x08\x61s_minio\x18\x06 \x01(\x08\"\x1b\n\x0bNodeIdReply\x12\x0c\n\x04node\x18\x01 \x01(\x06\"\x0b\n\tAskNodeId\"&\n\x11ListenerAddresses\x12\x11\n\taddresses\x18\x01 \x03(\t\"\x0e\n\x0c\x41skListeners\"&\n\x05Route\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\x06\"L\n\x0cReportRoutes\x12(\n\x06routes\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\x12\x12\n\nis_proxied\x18\x02 \x01(\x08\"G\n\x0eOfferedAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0e\n\x06secret\x18\x02 \x01(\t\" \n\x0e\x41\x63\x63ountsDigest\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\"D\n\rOfferAccounts\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\"`\n\x0c\x41\x63\x63ountsPage\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\x12\r\n\x05until\x18\x02 \x01(\x03\x12\x0c\n\x04more\x18\x03 \x01(\x08\"-\n\x0b\x41skAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\".\n\x0c\x41nchoredRoot\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\".\n\x0b\x41nchorRoots\x12\r\n\x05roots\x18\x01 \x03(\x0c\x12\x10\n\x08restarts\x18\x02 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/federation/v1/links.proto\x12\x11\x64wd.federation.v1\x1a\x1c\x64wd/meta/v1/federation.proto\"0\n\x0b\x43harterNews\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\"-\n\x08Greeting\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\";\n\x06\x42\x61llot\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"~\n\x0b\x41pplication\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x13\n\x0b\x61uthorities\x18\x03 \x01(\t\x12\x13\n\x0bhas_buckets\x18\x04 \x01(\x08\x12\x0f\n\x07version\x18\x05 \x01(\x03\x12\x10\n\x08\x61s_minio\x18\x06 \x01(\x08\"\x1b\n\x0bNodeIdReply\x12\x0c\n\x04node\x18\x01 \x01(\x06\"\x0b\n\tAskNodeId\"@\n\x11ListenerAddresses\x12+\n\tlisteners\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\"\x0e\n\x0c\x41skListeners\"&\n\x05Route\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\x06\"L\n\x0cReportRoutes\x12(\n\x06routes\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\x12\x12\n\nis_proxied\x18\x02 \x01(\x08\"G\n\x0eOfferedAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0e\n\x06secret\x18\x02 \x01(\t\" \n\x0e\x41\x63\x63ountsDigest\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\"D\n\rOfferAccounts\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\"`\n\x0c\x41\x63\x63ountsPage\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\x12\r\n\x05until\x18\x02 \x01(\x03\x12\x0c\n\x04more\x18\x03 \x01(\x08\"-\n\x0b\x41skAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\".\n\x0c\x41nchoredRoot\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\".\n\x0b\x41nchorRoots\x12\r\n\x05roots\x18\x01 \x03(\x0c\x12\x10\n\x08restarts\x18\x02 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -45,25 +45,25 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ASKNODEID']._serialized_start=397
   _globals['_ASKNODEID']._serialized_end=408
   _globals['_LISTENERADDRESSES']._serialized_start=410
-  _globals['_LISTENERADDRESSES']._serialized_end=448
-  _globals['_ASKLISTENERS']._serialized_start=450
-  _globals['_ASKLISTENERS']._serialized_end=464
-  _globals['_ROUTE']._serialized_start=466
-  _globals['_ROUTE']._serialized_end=504
-  _globals['_REPORTROUTES']._serialized_start=506
-  _globals['_REPORTROUTES']._serialized_end=582
-  _globals['_OFFEREDACCOUNT']._serialized_start=584
-  _globals['_OFFEREDACCOUNT']._serialized_end=655
-  _globals['_ACCOUNTSDIGEST']._serialized_start=657
-  _globals['_ACCOUNTSDIGEST']._serialized_end=689
-  _globals['_OFFERACCOUNTS']._serialized_start=691
-  _globals['_OFFERACCOUNTS']._serialized_end=759
-  _globals['_ACCOUNTSPAGE']._serialized_start=761
-  _globals['_ACCOUNTSPAGE']._serialized_end=857
-  _globals['_ASKACCOUNTS']._serialized_start=859
-  _globals['_ASKACCOUNTS']._serialized_end=904
-  _globals['_ANCHOREDROOT']._serialized_start=906
-  _globals['_ANCHOREDROOT']._serialized_end=952
-  _globals['_ANCHORROOTS']._serialized_start=954
-  _globals['_ANCHORROOTS']._serialized_end=1000
+  _globals['_LISTENERADDRESSES']._serialized_end=474
+  _globals['_ASKLISTENERS']._serialized_start=476
+  _globals['_ASKLISTENERS']._serialized_end=490
+  _globals['_ROUTE']._serialized_start=492
+  _globals['_ROUTE']._serialized_end=530
+  _globals['_REPORTROUTES']._serialized_start=532
+  _globals['_REPORTROUTES']._serialized_end=608
+  _globals['_OFFEREDACCOUNT']._serialized_start=610
+  _globals['_OFFEREDACCOUNT']._serialized_end=681
+  _globals['_ACCOUNTSDIGEST']._serialized_start=683
+  _globals['_ACCOUNTSDIGEST']._serialized_end=715
+  _globals['_OFFERACCOUNTS']._serialized_start=717
+  _globals['_OFFERACCOUNTS']._serialized_end=785
+  _globals['_ACCOUNTSPAGE']._serialized_start=787
+  _globals['_ACCOUNTSPAGE']._serialized_end=883
+  _globals['_ASKACCOUNTS']._serialized_start=885
+  _globals['_ASKACCOUNTS']._serialized_end=930
+  _globals['_ANCHOREDROOT']._serialized_start=932
+  _globals['_ANCHOREDROOT']._serialized_end=978
+  _globals['_ANCHORROOTS']._serialized_start=980
+  _globals['_ANCHORROOTS']._serialized_end=1026
 # @@protoc_insertion_point(module_scope)

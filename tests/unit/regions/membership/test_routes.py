@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from itertools import cycle
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from dwd.api.admin.rpc.what_if import make_endpoint_finding
+from dwd.base import gates
 from dwd.base.ids import NodeId, RegionId, hex_id
 from dwd.base.json_form import to_json
 from dwd.base.loss_outcomes import describe_outcome
@@ -29,7 +31,14 @@ from dwd.meta.region_routes import (
     Route,
     read_inbound_routes,
 )
-from dwd.regions.membership.route_finder import RouteFinder, _select_dialable, update_routes
+from dwd.regions.membership.messages import AskListeners, ListenerAddresses
+from dwd.regions.membership.route_finder import (
+    CHECK_SECONDS,
+    REMEMBER_SECONDS,
+    RouteFinder,
+    _select_dialable,
+    update_routes,
+)
 from dwd.regions.settings import FALLBACK_ENDPOINTS
 from dwd.runtime.config.values import Address
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -37,8 +46,8 @@ from tests.support.fakes.regions import federation
 
 N1, N2, N3 = map(NodeId, (1, 2, 3))
 ADDRESSES = {node: f"10.0.0.{node}:7410" for node in (N1, N2, N3)}
-OFFERED = tuple(ADDRESSES.values())
 DIRECT = {node: Route(address=address, node=node) for node, address in ADDRESSES.items()}
+OFFERED = tuple(DIRECT.values())
 TUNNEL = Route(address="tunnel:7410", node=N1)
 EU = Region(number=RegionId(1), name="eu", endpoints=(ADDRESSES[N1],))
 
@@ -62,8 +71,9 @@ def test_node_behind_a_tunnel_is_never_dialed_directly() -> None:
 
 
 def test_offered_addresses_are_checked_and_bounded() -> None:
-    many = [f"10.0.1.{number}:7410" for number in range(50)]
-    assert _select_dialable(["127.0.0.1:7410", "[::1]:7410", "unix:/run/x", *many], EU) == tuple(many[:8])
+    many = [Route(address=f"10.0.1.{number}:7410", node=N1) for number in range(50)]
+    bad = [Route(address=address, node=N1) for address in ("127.0.0.1:7410", "[::1]:7410", "unix:/run/x")]
+    assert _select_dialable([*bad, *many], EU) == tuple(many[:8])
 
 
 def build_view(listeners, *reached, down=(), drained=(), others=("us",), is_proxied=False):
@@ -131,6 +141,13 @@ def test_outcome_is_unknown_if_the_endpoint_may_lead_to_the_lost_node() -> None:
     assert make_endpoint_finding(finding).outcome is Outcome.UNKNOWN
 
 
+def test_finding_is_cautious_about_an_address_that_is_no_listener() -> None:
+    (finding,) = judge_endpoint_loss(build_view(ADDRESSES, TUNNEL), {N1})
+    assert "may go with n1, unless a load balancer" in finding.text
+    (finding,) = judge_endpoint_loss(build_view({N1: ADDRESSES[N1], N2: "", N3: ""}, TUNNEL), {N1})
+    assert "would go with n1;" in finding.text
+
+
 def test_remedy_names_region_proxies_where_they_replace_the_endpoints() -> None:
     (finding,) = judge_endpoint_loss(build_view(ADDRESSES, TUNNEL, is_proxied=True), {N1})
     assert ["region_proxies" in command for command in finding.commands] == [True]
@@ -172,3 +189,57 @@ async def test_fallback_is_learned_stored_reported_and_can_be_turned_off(tmp_pat
         await in_us.work()
         assert not in_us.list_fallbacks(eu.region)
         assert [route.address for route in read_inbound_routes(eu.meta.view, us.region.number).routes] == ["eu:7410"]
+
+
+class Checks:
+    """A leader whose checks of region eu run on a clock of their own. `answer` says which node is at an address."""
+
+    def __init__(self, offered, answer) -> None:
+        self.now, self.dialed, self.stored, self.reports = 0.0, [], [], []
+        self._offered, self._answer, region = offered, answer, replace(EU, endpoints=(TUNNEL.address,))
+        view = Mock(
+            federation=lambda: Mock(other_regions=lambda: [region]),
+            topology=lambda: Mock(nodes=(), setting=lambda _: None),
+            find_record=lambda _: SimpleNamespace(body=to_json(self.stored[-1])) if self.stored else None,
+        )
+        meta = Mock(view=view, version=lambda _: gates.FALLBACK_ENDPOINTS)
+        links = Mock(ask=self._ask, identify_node=self._identify, list_configured_addresses=lambda _: region.endpoints)
+        self._finder = finder = RouteFinder(node=N1, meta=meta, links=links, clock=Mock(monotonic=lambda: self.now))
+        finder._listeners, finder._remove_stale_records = AsyncMock(), AsyncMock()
+        finder._are_fallbacks_allowed = lambda: True
+        finder._outbound = Mock(put=AsyncMock(side_effect=lambda _, routes: self.stored.append(routes)))
+
+    async def run(self, seconds) -> None:
+        for _ in range(int(seconds / CHECK_SECONDS)):
+            await self._finder.work()
+            self.now += CHECK_SECONDS
+
+    async def _ask(self, _region, request, **_):
+        if not isinstance(request, AskListeners):
+            self.reports.append(request)
+        return ListenerAddresses(listeners=self._offered)
+
+    async def _identify(self, _region, address, _seconds):
+        self.dialed.append(address)
+        return self._answer(address)
+
+
+async def test_checks_skip_a_node_behind_an_endpoint_and_back_off_from_a_silent_listener() -> None:
+    nodes = {TUNNEL.address: N1, ADDRESSES[N2]: N2}
+    checks = Checks(OFFERED, nodes.get)
+    await checks.run(300)
+    assert [checks.dialed.count(address) for address in ADDRESSES.values()] == [0, 60, 6]
+    nodes[ADDRESSES[N3]] = N3
+    await checks.run(300)
+    assert checks.stored[-1].fallbacks == (DIRECT[N2], DIRECT[N3])
+
+
+async def test_nodes_behind_a_load_balancer_are_kept_until_they_expire() -> None:
+    turns = cycle([N1] * 3 + [N2] * 3 + [N3] * 3)
+    checks = Checks(OFFERED, lambda address: next(turns) if address == TUNNEL.address else None)
+    await checks.run(2 * REMEMBER_SECONDS)
+    assert (len(checks.stored), len(set(checks.reports))) == (3, 3)
+    assert [route.node for route in checks.reports[-1].routes] == [N1, N2, N3]
+    turns = cycle([N1])
+    await checks.run(REMEMBER_SECONDS + CHECK_SECONDS)
+    assert checks.reports[-1].routes == (TUNNEL,)
