@@ -3,6 +3,12 @@
 The fenced region's backlog is only an upper bound. It also has changes that arrived without an acknowledgement, and
 changes that the region merely relays. So the region asks the target about each version in its backlog, before it sends
 any of them.
+
+A change is lost if the target lacks it when asked, so no clocks are compared.
+
+Invariant: no node of the fenced region delivers a change before the count. One that has not learned of the failover
+sends the old epoch, which the target refuses. One that has, waits (`require_counted`). The epoch and the failover's
+record are stored in one step, so no node knows one without the other.
 """
 
 from __future__ import annotations
@@ -20,7 +26,7 @@ from dwd.base.regions import Federation, Region
 from dwd.base.versions import is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
-from dwd.meta.core.shard.replication.rows import HERE, SharedEntry, Slot
+from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.pending import iter_pending_pages
@@ -37,13 +43,12 @@ class ReceivedDots:
 
 @frozen
 class AskReceived(Ask[ReceivedDots]):
-    """Asks which of the caller's changes to these versions had arrived by a time. Release 1.4 lacks this request."""
+    """Asks which of the caller's changes to these versions have arrived. Release 1.4 lacks this request."""
 
     bulk: ClassVar[bool] = True
     bucket: str
     identity: int
     slots: tuple[Slot, ...]
-    by_unix_ms: int
 
 
 class LossCounter:
@@ -79,7 +84,7 @@ class LossCounter:
         identity = self._meta.view.shared_bucket_id(bucket)
         async for page in iter_pending_pages(self._meta, bucket, target.number, self._new_deadline):
             slots = tuple(change.slot for change in page)
-            request = AskReceived(bucket=bucket, identity=identity, slots=slots, by_unix_ms=record.began_unix_ms)
+            request = AskReceived(bucket=bucket, identity=identity, slots=slots)
             reply = await self._links.ask(target, request, deadline=self._new_deadline())
             for change, received in zip(page, reply.dots, strict=True):
                 lost = [
@@ -97,19 +102,17 @@ class LossCounter:
         if request.identity and self._meta.view.shared_bucket_id(request.bucket) == request.identity:
             require_holders(self._meta.view, request.bucket, asker)
             entries = await find_entries(self._meta, request.bucket, request.slots, deadline=self._new_deadline())
-        dots = (_find_received(entries.get(slot), asker.number, request.by_unix_ms) for slot in request.slots)
+        dots = (_find_received(entries.get(slot), asker.number) for slot in request.slots)
         return ReceivedDots(dots=tuple(dots))
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
 
 
-def _find_received(entry: SharedEntry | None, writer: RegionId, by_unix_ms: int) -> Stamp:
-    """Returns the writer's newest change that the entry includes, or 0. A write that came too late is left out."""
+def _find_received(entry: SharedEntry | None, writer: RegionId) -> Stamp:
+    """Returns the writer's newest change that the entry includes, or 0."""
     if entry is None:
         return Stamp(0)
     register = entry.register
-    is_late = entry.source != HERE and stamp_ms(entry.changed) > by_unix_ms
-    is_late = is_late and region_of(register.dot) == writer
-    dots = () if is_late else (register.dot, *register.vector, *register.notes.seen)
+    dots = (register.dot, *register.vector, *register.notes.seen)
     return max((dot for dot in dots if region_of(dot) == writer), default=Stamp(0))

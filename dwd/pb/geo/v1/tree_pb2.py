@@ -26,7 +26,7 @@ from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 from dwd.pb.meta.v1 import survey_pb2 as dwd_dot_meta_dot_v1_dot_survey__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x64wd/geo/v1/tree.proto\x12\ndwd.geo.v1\x1a\x18\x64wd/meta/v1/shared.proto\x1a\x18\x64wd/meta/v1/survey.proto\"Z\n\nRootAnswer\x12#\n\x04root\x18\x01 \x01(\x0b\x32\x15.dwd.meta.v1.TreeNode\x12\'\n\x08\x62ranches\x18\x02 \x03(\x0b\x32\x15.dwd.meta.v1.TreeNode\"T\n\x0b\x43ompareRoot\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12#\n\x04root\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.TreeNode\"@\n\nTellLeaves\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x10\n\x08\x62ranches\x18\x03 \x03(\x03\"c\n\rTellSightings\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0e\n\x06leaves\x18\x03 \x03(\x03\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"O\n\tSendAgain\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\"\x1c\n\x0cReceivedDots\x12\x0c\n\x04\x64ots\x18\x01 \x03(\x03\"e\n\x0b\x41skReceived\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x12\n\nby_unix_ms\x18\x04 \x01(\x03\"\xa0\x01\n\x04Held\x12\x0b\n\x03\x64ot\x18\x01 \x01(\x03\x12\r\n\x05\x64\x61ted\x18\x02 \x01(\x03\x12\x0e\n\x06vector\x18\x03 \x03(\x03\x12\r\n\x05\x65\x64its\x18\x04 \x03(\x03\x12\x0f\n\x07horizon\x18\x05 \x01(\x03\x12\r\n\x05lives\x18\x06 \x01(\x08\x12\x17\n\x0fhas_replacement\x18\x07 \x01(\x08\x12\x16\n\tis_locked\x18\x08 \x01(\x08H\x00\x88\x01\x01\x42\x0c\n\n_is_locked\".\n\x0c\x43opiesAnswer\x12\x1e\n\x04held\x18\x01 \x03(\x0b\x32\x10.dwd.geo.v1.Held\"y\n\x0e\x41skAboutCopies\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0f\n\x07leaving\x18\x04 \x01(\x08\x12\x12\n\nwith_locks\x18\x05 \x01(\x08\"5\n\x06Uptime\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\"S\n\tWatermark\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12#\n\x07uptimes\x18\x02 \x03(\x0b\x32\x12.dwd.geo.v1.Uptime\x12\x11\n\tdelivered\x18\x03 \x01(\x03\"G\n\x0fWatermarkAnswer\x12$\n\x05heard\x18\x01 \x01(\x0b\x32\x15.dwd.geo.v1.Watermark\x12\x0e\n\x06\x62\x65hind\x18\x02 \x01(\x08\"9\n\rTellWatermark\x12(\n\twatermark\x18\x01 \x01(\x0b\x32\x15.dwd.geo.v1.Watermarkb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x64wd/geo/v1/tree.proto\x12\ndwd.geo.v1\x1a\x18\x64wd/meta/v1/shared.proto\x1a\x18\x64wd/meta/v1/survey.proto\"Z\n\nRootAnswer\x12#\n\x04root\x18\x01 \x01(\x0b\x32\x15.dwd.meta.v1.TreeNode\x12\'\n\x08\x62ranches\x18\x02 \x03(\x0b\x32\x15.dwd.meta.v1.TreeNode\"T\n\x0b\x43ompareRoot\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12#\n\x04root\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.TreeNode\"@\n\nTellLeaves\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x10\n\x08\x62ranches\x18\x03 \x03(\x03\"c\n\rTellSightings\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0e\n\x06leaves\x18\x03 \x03(\x03\x12 \n\x05\x61\x66ter\x18\x04 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"O\n\tSendAgain\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\"\x1c\n\x0cReceivedDots\x12\x0c\n\x04\x64ots\x18\x01 \x03(\x03\"Q\n\x0b\x41skReceived\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\"\xa0\x01\n\x04Held\x12\x0b\n\x03\x64ot\x18\x01 \x01(\x03\x12\r\n\x05\x64\x61ted\x18\x02 \x01(\x03\x12\x0e\n\x06vector\x18\x03 \x03(\x03\x12\r\n\x05\x65\x64its\x18\x04 \x03(\x03\x12\x0f\n\x07horizon\x18\x05 \x01(\x03\x12\r\n\x05lives\x18\x06 \x01(\x08\x12\x17\n\x0fhas_replacement\x18\x07 \x01(\x08\x12\x16\n\tis_locked\x18\x08 \x01(\x08H\x00\x88\x01\x01\x42\x0c\n\n_is_locked\".\n\x0c\x43opiesAnswer\x12\x1e\n\x04held\x18\x01 \x03(\x0b\x32\x10.dwd.geo.v1.Held\"y\n\x0e\x41skAboutCopies\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12 \n\x05slots\x18\x03 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0f\n\x07leaving\x18\x04 \x01(\x08\x12\x12\n\nwith_locks\x18\x05 \x01(\x08\"5\n\x06Uptime\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\"S\n\tWatermark\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12#\n\x07uptimes\x18\x02 \x03(\x0b\x32\x12.dwd.geo.v1.Uptime\x12\x11\n\tdelivered\x18\x03 \x01(\x03\"G\n\x0fWatermarkAnswer\x12$\n\x05heard\x18\x01 \x01(\x0b\x32\x15.dwd.geo.v1.Watermark\x12\x0e\n\x06\x62\x65hind\x18\x02 \x01(\x08\"9\n\rTellWatermark\x12(\n\twatermark\x18\x01 \x01(\x0b\x32\x15.dwd.geo.v1.Watermarkb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,19 +46,19 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_RECEIVEDDOTS']._serialized_start=515
   _globals['_RECEIVEDDOTS']._serialized_end=543
   _globals['_ASKRECEIVED']._serialized_start=545
-  _globals['_ASKRECEIVED']._serialized_end=646
-  _globals['_HELD']._serialized_start=649
-  _globals['_HELD']._serialized_end=809
-  _globals['_COPIESANSWER']._serialized_start=811
-  _globals['_COPIESANSWER']._serialized_end=857
-  _globals['_ASKABOUTCOPIES']._serialized_start=859
-  _globals['_ASKABOUTCOPIES']._serialized_end=980
-  _globals['_UPTIME']._serialized_start=982
-  _globals['_UPTIME']._serialized_end=1035
-  _globals['_WATERMARK']._serialized_start=1037
-  _globals['_WATERMARK']._serialized_end=1120
-  _globals['_WATERMARKANSWER']._serialized_start=1122
-  _globals['_WATERMARKANSWER']._serialized_end=1193
-  _globals['_TELLWATERMARK']._serialized_start=1195
-  _globals['_TELLWATERMARK']._serialized_end=1252
+  _globals['_ASKRECEIVED']._serialized_end=626
+  _globals['_HELD']._serialized_start=629
+  _globals['_HELD']._serialized_end=789
+  _globals['_COPIESANSWER']._serialized_start=791
+  _globals['_COPIESANSWER']._serialized_end=837
+  _globals['_ASKABOUTCOPIES']._serialized_start=839
+  _globals['_ASKABOUTCOPIES']._serialized_end=960
+  _globals['_UPTIME']._serialized_start=962
+  _globals['_UPTIME']._serialized_end=1015
+  _globals['_WATERMARK']._serialized_start=1017
+  _globals['_WATERMARK']._serialized_end=1100
+  _globals['_WATERMARKANSWER']._serialized_start=1102
+  _globals['_WATERMARKANSWER']._serialized_end=1173
+  _globals['_TELLWATERMARK']._serialized_start=1175
+  _globals['_TELLWATERMARK']._serialized_end=1232
 # @@protoc_insertion_point(module_scope)

@@ -183,10 +183,8 @@ class AskReceived(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
     SLOTS_FIELD_NUMBER: _builtins.int
-    BY_UNIX_MS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     identity: _builtins.int
-    by_unix_ms: _builtins.int
     @_builtins.property
     def slots(self) -> _containers.RepeatedCompositeFieldContainer[_shared_pb2.Slot]: ...
     def __init__(
@@ -195,11 +193,10 @@ class AskReceived(_message.Message):
         bucket: _builtins.str = ...,
         identity: _builtins.int = ...,
         slots: _abc.Iterable[_shared_pb2.Slot] | None = ...,
-        by_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "by_unix_ms", b"by_unix_ms", "identity", b"identity", "slots", b"slots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "identity", b"identity", "slots", b"slots"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

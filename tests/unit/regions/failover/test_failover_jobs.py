@@ -547,6 +547,25 @@ async def test_loss_leaves_out_changes_that_arrived_without_acknowledgement(
         assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
 
 
+async def test_loss_leaves_out_a_write_that_a_third_region_relays_after_the_failover(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        ap.workers.pause(sender.Sender.name)
+        eu.workers.pause(sender.Sender.name)
+        slot = Slot(key="relayed", name=NULL_VERSION)
+        await eu.put(slot.key, b"1")
+        await eu.parts.sender.make_replicator(ap.region, eu.meta.view.bucket(BUCKET)).send_version(slot)
+        await eu.put("lost", b"22")
+        world.wires.cut("eu", "us", "ap")
+        await Run(us, "fence", region="eu", to="us").whole(force=True)
+        await ap.parts.sender.make_replicator(us.region, ap.meta.view.bucket(BUCKET)).send_version(slot)
+        assert await us.get(slot.key) == b"1"
+        world.wires.heal()
+        await until(lambda: charter(us).failovers[0].is_risk_known)
+        record = charter(us).failovers[0]
+        assert (record.loss_basis, record.risk.operations, record.risk.bytes) == (LossBasis.EXACT, 1, 2)
+
+
 async def test_transfer_that_began_before_the_region_learned_of_its_failover_waits_for_the_count(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
