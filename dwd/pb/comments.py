@@ -1126,6 +1126,8 @@ COMMENTS = {
     'dwd.admin.v1.ListUndoKeysRequest.arguments': "The job's other arguments. Give `since` as an instant, so that pages agree.",
     'dwd.admin.v1.ListUnreplicatedReply.changes': 'It may be empty although more pages follow.',
     'dwd.admin.v1.ListUnreplicatedReply.next_after': 'Empty after the last page.',
+    'dwd.admin.v1.ListUnreplicatedReply.regions': 'The destination regions that the list covers.',
+    'dwd.admin.v1.ListUnreplicatedReply.source': 'The region that answers. Only its outgoing changes are listed.',
     'dwd.admin.v1.ListUnreplicatedRequest.after': "The previous page's `next_after`.",
     'dwd.admin.v1.ListUnreplicatedRequest.region': 'The destination region. Empty means all that store the bucket.',
     'dwd.admin.v1.ListUpgradesReply.upgrades': 'The upgrades, newest first.',

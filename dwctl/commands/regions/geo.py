@@ -106,7 +106,10 @@ def lag(
 
 
 def _print_unreplicated(client: Client, sink: Output, bucket: str, region: str) -> None:
+    page = client.geo_pb.ListUnreplicatedReply()
+
     def read_page(after: str) -> tuple[Iterable[geo_pb2.GeoChange], str]:
+        nonlocal page
         request = client.geo_pb.ListUnreplicatedRequest(bucket=bucket, region=region, after=after)
         page = client.ask(client.geo.ListUnreplicated, request)
         return page.changes, page.next_after
@@ -115,7 +118,11 @@ def _print_unreplicated(client: Client, sink: Output, bucket: str, region: str) 
         return f"{change.region}  {change.kind:<8}  {change.state:<9}  {change.version}  {change.key}"
 
     if not print_key_list(sink, read_page, describe):
-        sink.note(f"every change of {bucket} has been acknowledged")
+        peers = ", ".join(page.regions)
+        sink.note(
+            f"every change of {bucket} in {page.source} has been acknowledged by {peers}; "
+            f"to list what {page.source} lacks, run this with the --context of {peers}"
+        )
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")

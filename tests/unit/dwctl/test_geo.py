@@ -272,6 +272,30 @@ async def test_list_names_exactly_the_keys_that_differ(world: World, geo: Geo, m
     assert [key for key in keys if await eu.get(key) != await us.get(key)] == [change[0] for change in changes]
 
 
+async def test_empty_list_names_its_direction(world: World, geo: Geo) -> None:
+    eu, us = world.sites
+    await eu.put("same", b"1")
+    await world.converge()
+    world.wires.cut("eu", "us")
+    await eu.put("lacking", b"1")
+    note = (await geo(us, "lag", BUCKET, "--list")).err
+    assert "in us has been acknowledged by eu; to list what us lacks, run this with the --context of eu" in note
+
+
+async def test_list_as_csv_has_one_header(world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch) -> None:
+    eu, _ = world.sites
+    await eu.put("deleted", b"1")
+    await world.converge()
+    world.wires.cut("eu", "us")
+    await eu.put("a", b"1")
+    await eu.delete("deleted")
+    await eu.put("b", b"")
+    printed: list[str] = []
+    monkeypatch.setattr("dwctl.output.print_csv", printed.append)
+    await geo(eu, "lag", BUCKET, "--list", "--output", "csv")
+    assert [line.split(",")[1] for line in "".join(printed).splitlines()] == ["key", "a", "deleted", "b"]
+
+
 async def test_list_fails_if_a_shard_cannot_be_read(world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch) -> None:
     eu, _ = world.sites
     read_group = eu.meta.read_group

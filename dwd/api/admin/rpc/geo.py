@@ -127,7 +127,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         meta, bucket = self._context.meta, request.bucket
         if not bucket:
             raise InvalidArgument("geo.selection", "a bucket is required", hint="`dwctl geo lag` shows those that lag")
-        _, peers = await select_peer_regions(self._context, bucket, request.region)
+        federation, peers = await select_peer_regions(self._context, bucket, request.region)
         role = self._context.role_of(peer_of(context))
         if role not in ADMINS and enabled_frameworks(meta.view.topology(), bucket):
             raise make_role_error(role, "is not allowed to list keys under a compliance framework", ADMINS)
@@ -148,6 +148,8 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return pb.ListUnreplicatedReply(
             changes=(self._describe_change(bucket, region, each, _STATES[each.delivery]) for each in changes),
             next_after=later if position is None else _format_list_token(region.number, position),
+            source=federation.own.name,
+            regions=(holder.name for holder in holders),
         )
 
     async def ListDeadLetters(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
