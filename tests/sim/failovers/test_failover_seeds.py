@@ -8,6 +8,7 @@ import pytest
 
 from dwd.regions.failover.planned import STEPS
 from tests.sim.failovers.world import ROUND_SECONDS, TOPOLOGIES, VERIFY, run
+from tests.support.sampling import by_form
 
 
 @pytest.mark.slow
@@ -21,11 +22,13 @@ def test_failover_keeps_its_promises_and_the_same_seed_is_the_same_run() -> None
 @pytest.mark.campaign
 def test_promises_hold_with_faults_in_every_step() -> None:
     counts: Counter[str] = Counter()
-    for seed in range(1, 2 * len(TOPOLOGIES) + 1):
+    seeds = by_form(short=[1], long=range(1, 2 * len(TOPOLOGIES) + 1))
+    for seed in seeds:
         report = run(seed)
         assert not report.message, f"again: python -m tests.sim.failovers.run --seed {seed}"
         counts += report.counts
     struck = {event.partition(" in ")[2] for event in counts if event.startswith("struck")}
-    assert struck >= {*STEPS, VERIFY, "fence and switch traffic"}
+    assert struck
+    assert len(seeds) == 1 or struck >= {*STEPS, VERIFY, "fence and switch traffic"}
     assert counts["readmitted"]
     assert counts["silenced"]
