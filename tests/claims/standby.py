@@ -163,7 +163,7 @@ class Claim:
         self.is_ready, self.findings = checked.code == 0, checked.json["findings"]
         self.outcomes = {bucket["bucket"]: bucket["outcome"] for bucket in checked.json["losses"][0]["buckets"]}
         self.what_if = site.dwctl(f"what-if --region {source} --json", region).json["verdict"]["outcome"]
-        listed = site.dwctl("geo lag plain --list", source)
+        listed = site.dwctl("geo lag plain --list --json", source)
         self.lacking = None if listed.code else {json.loads(line)["key"] for line in listed.out.splitlines()}
 
     def __str__(self):
