@@ -9,6 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT
+from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 
 KEPT_MAX = 200
@@ -100,6 +101,11 @@ async def read_restore_record(dr: DrContext, job: JobId) -> Restoration:
         message = f"no restore record found for job {job_name(job)}"
         raise NotFound("restore.no_record", message, hint="run `dwctl job list --all`")
     return record.value
+
+
+async def save_restore_record(dr: DrContext, job: RunningJob, record: Restoration) -> None:
+    """Stores a restore's record. Fails if another runner has taken the job over."""
+    await restorations(dr).put(zero_padded_name(job.id), record, fence=job.fence)
 
 
 async def trim_restore_records(dr: DrContext) -> None:

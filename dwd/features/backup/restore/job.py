@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import field, replace
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import replace
 
 import structlog
 
 from dwd.base.errors import (
-    AlreadyExists,
-    Busy,
     Conflict,
     Corrupt,
     DwError,
@@ -19,29 +16,23 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
-from dwd.base.json_form import from_json, to_json
-from dwd.base.policy import AUTO, Policy
 from dwd.base.units import counted, format_bytes
-from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
-from dwd.features.backup.core.saved import VersionName
-from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
+from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.view import View
-from dwd.features.backup.restore import attempts, history, records
-from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket
+from dwd.features.backup.restore import attempts, destination, history, records
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
-from dwd.features.backup.restore.history import Proof, Restoration, restorations
+from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
+from dwd.features.backup.restore.history import Restoration
+from dwd.features.backup.restore.item_loop import process_items
 from dwd.features.backup.restore.planner import (
     BEGIN,
-    OBJECTS,
     SETTINGS,
     plan_restore,
-    require_restorable,
     require_samples,
     truncate_notes,
 )
@@ -49,36 +40,19 @@ from dwd.features.backup.restore.progress import clear_pending_state, manual_ste
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.backup.restore.verifier import RestoreVerifier, add_saved_versions
-from dwd.features.backup.restore.version_writer import VersionWriter, iter_latest_pending
 from dwd.meta.core.control.backup_rules import Resumed
-from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
-from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
-from dwd.meta.core.shard.commands import UnsealBucket
+from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.restore.commands import CloseVigil
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from dwd.meta.records import zero_padded_name
-from dwd.objects.at_rest import object_encryption
 from dwd.objects.context import upgrade_pending_error
-from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.encryption import EncryptionMode
 
 _log = structlog.get_logger("dwd.dr")
 
 GIVE_UP = "give the restore up"
 """The only step of a restore with `--versions none` that cannot use its backup. It abandons earlier attempts."""
-STRAY_OWNER = "admin"
-"""The user who becomes a bucket's owner if the archive contains the bucket's objects but not its settings."""
 
-
-@frozen
-class _Cursor:
-    after: VersionName | None = None
-    done: int = 0
-    proof: Proof = field(default_factory=Proof)
-    deleted_locked: int = 0
+# Programs may import this name from here.
+STRAY_OWNER = destination.STRAY_OWNER
 
 
 class RestoreKind:
@@ -168,7 +142,7 @@ class RestoreKind:
             return
         try:
             async with offer_earlier_repo(self._dr, source.spec.repo):
-                await self._process_items(job, source)
+                await process_items(job, source, self._sources.budget)
         except StorageFailed as error:
             if error.retryable or "file" not in error.fields or source.spec.drill:
                 raise
@@ -197,7 +171,7 @@ class RestoreKind:
             )
         for attempt in (*record.earlier.jobs, job.id):
             await attempts.end_attempt(self._dr, attempt)
-        await self._save_record(job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
+        await history.save_restore_record(self._dr, job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
         await history.trim_restore_records(self._dr)
         if proof.unsaved:
             unsaved = counted(proof.unsaved, "version that was", "versions that were", commas=True)
@@ -246,7 +220,7 @@ class RestoreKind:
         await attempts.end_attempt(dr, job.id)
         started = (await dr.jobs.get(job.id, deadline=dr.deadline())).created
         record = Restoration(job=job.id, repo=spec.repo, backup="", recovered=Stamp(0), started=started)
-        await self._save_record(job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
+        await history.save_restore_record(self._dr, job, replace(record, ended_unix_ms=dr.clock.unix_ms()))
         await history.trim_restore_records(dr)
 
     async def _begin(self, job: RunningJob) -> None:
@@ -275,7 +249,7 @@ class RestoreKind:
             earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
             sample=job.arguments.get("sample", ""),
         )
-        await self._save_record(job, record)
+        await history.save_restore_record(self._dr, job, record)
 
     async def _restore_control_state(self, job: RunningJob, source: Source) -> None:
         """Restores the saved cluster-wide metadata, such as buckets, users and settings."""
@@ -285,8 +259,8 @@ class RestoreKind:
         targets = {spec.bucket_for(saved.name) for saved in control.buckets}
         for row in dr.meta.view.deleting_buckets():
             if row.name in targets:
-                raise _make_deleting_error(row)
-        await self._execute(job, settings.plan_commands(control), settings)
+                raise make_deleting_error(row)
+        await execute_commands(dr, job, settings.plan_commands(control), settings)
         if settings.restores_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
             await records.restore_records(dr, job, control, drill=spec.drill)
@@ -296,8 +270,8 @@ class RestoreKind:
             await records.resume_paused_record(dr, job, record)
         tasks = truncate_notes((*await self._find_losses(spec), *manual_steps(source, control)))
         restored = await history.read_restore_record(dr, job.id)
-        await self._save_record(
-            job, replace(restored, remaining=tasks, settled=True, settled_unix_ms=dr.clock.unix_ms())
+        await history.save_restore_record(
+            self._dr, job, replace(restored, remaining=tasks, settled=True, settled_unix_ms=dr.clock.unix_ms())
         )
 
     async def _find_losses(self, spec: RestoreSpec) -> tuple[str, ...]:
@@ -328,108 +302,3 @@ class RestoreKind:
                     f"named key {name} was disabled later and remains disabled: see `dwctl keyring enable`"
                 )
         return replace(control, named_keys=tuple(keys.items()))
-
-    async def _process_items(self, job: RunningJob, source: Source) -> None:
-        """Writes or verifies all selected object versions, depending on the job's step."""
-        cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
-        done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
-        async for batch, resume in source.scan(cursor.after):
-            items, deleted = [item for item in batch if item.is_restorable], list[Item]()
-            if items and (row := await self._prepare_bucket(job, source, items)):
-                items = [fit_to_bucket(item, row, source.spec.versions) for item in items]
-                if job.step_name == OBJECTS:
-                    await self._write_items(job, source, row, items)
-                else:
-                    verifier = RestoreVerifier(source, row, job, self._sources.budget)
-                    proof, deleted = await verifier.prove(items, proof), verifier.deleted
-            else:
-                proof, deleted = replace(proof, spared=proof.spared + len(items)), items
-            if job.step_name != OBJECTS:
-                proof = add_saved_versions(proof, batch)
-                locked += sum(item.content.lock.forbids_deletion(self._dr.clock.unix_ms()) for item in deleted)
-            done += sum(item.content.size for item in items)
-            if resume:
-                cursor = _Cursor(after=resume, done=done, proof=proof, deleted_locked=locked)
-            await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
-        if job.step_name == OBJECTS:
-            await clear_pending_state(self._dr, job, source.spec)
-        else:
-            record = await history.read_restore_record(self._dr, job.id)
-            missed = (f"bucket {name} is not in the sample: its objects are too large" for name in source.unsampled)
-            notes = truncate_notes(list(dict.fromkeys((*record.notes, *missed)))) if source.unsampled else record.notes
-            await self._save_record(job, replace(record, proof=proof, deleted_locked=locked, notes=notes))
-
-    async def _write_items(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
-        async for first in iter_latest_pending(source, items):
-            row = await self._prepare_bucket(job, source, [first]) or row
-            await VersionWriter(source, row, job.shard, self._sources.budget).fill(
-                [fit_to_bucket(first, row, source.spec.versions)]
-            )
-        writer = VersionWriter(source, row, job.shard, self._sources.budget)
-        await writer.fill(items)
-        if source.spec.overwrite:
-            await writer.overwrite(items)
-
-    async def _prepare_bucket(self, job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
-        """Prepares the destination bucket for the items, and returns its row.
-
-        The saved settings may be older than the items, so any missing versioning, object lock or named key is added
-        where possible. Returns None if a client has deleted the bucket since the restore created it.
-        """
-        dr, settings, name, origin = self._dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
-        owner = await source.owner_of(origin)
-        if (row := await self._find_bucket(name)) is None and not owner:
-            settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: its settings were not archived yet")
-            stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
-            await self._execute(job, settings.bucket(stray), settings)
-            row = await self._find_bucket(name)
-        if row is None:
-            return None
-        require_restorable(dr.meta.view, name)
-        settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.may_configure(row) else row.owner))
-        if lacking := list(_plan_prerequisites(settings, row, items)):
-            await self._execute(job, lacking, settings)
-            row = await self._find_bucket(name)
-        return row
-
-    async def _find_bucket(self, bucket: str) -> BucketRow | None:
-        row = (await self._dr.meta.read(GetBucket(name=bucket), deadline=self._dr.deadline())).bucket
-        if row and row.state is BucketState.DELETING:
-            raise _make_deleting_error(row)
-        return row
-
-    async def _execute(self, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings) -> None:
-        for command in commands:
-            with suppress(AlreadyExists):
-                receipt = await job.control(command)
-                if isinstance(command, SetBucketDocument) and command.fenced:
-                    for group in self._dr.meta.holders(command.bucket):
-                        await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.bucket_epoch))
-        if settings.notes:
-            record = await history.read_restore_record(self._dr, job.id)
-            notes = truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))
-            await self._save_record(job, replace(record, notes=notes))
-
-    async def _save_record(self, job: RunningJob, record: Restoration) -> None:
-        await restorations(self._dr).put(zero_padded_name(job.id), record, fence=job.fence)
-
-
-def _make_deleting_error(row: BucketRow) -> Busy:
-    """Builds the error that retries the step until the bucket's deletion completes or is refused."""
-    return Busy("restore.bucket_deleting", f"bucket {row.name} is being deleted", hint="wait for it to finish")
-
-
-def _plan_prerequisites(settings: Settings, row: BucketRow, items: Sequence[Item]) -> Iterator[ControlCommand]:
-    named = set[str]()
-    for item in items:
-        encryption = object_encryption(item.content.sealing)
-        check_destination_key(item, customers=encryption.mode is EncryptionMode.CUSTOMER_KEY)
-        named.add(encryption.named_key)
-    for name in sorted(named - {""}):
-        yield from settings.named_key(name, Standing.ENABLED)
-    if settings.may_configure(row):
-        locks = not row.object_lock and any(item.content.lock != UNLOCKED for item in items)
-        if locks or (row.versioning is Versioning.OFF and any(item.needs_versioning for item in items)):
-            yield SetBucketDocument(bucket=row.name, kind=VERSIONING, document=ENABLED, fenced=True)
-        if locks:
-            yield SetBucketDocument(bucket=row.name, kind=OBJECT_LOCK, document=encode_rule(LockRule()), fenced=True)
