@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from dwd.api.admin.reservations import list_reservations
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.devices.pacing import CEILING_BYTES
 from dwd.blocks.healing.profile_job import ProfileKind
@@ -35,6 +38,7 @@ from dwd.objects.transfer.copy_job import CopyKind
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.transfer.mirror_job import MirrorKind
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.transfer.target_guard import TargetGuard
 from dwd.regions.failover.kinds import failover_kinds
 from dwd.runtime.config.sections import Repair
 
@@ -49,6 +53,12 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     recount = Recount(topology=topology, fragments=context.get(FragmentRouter), clock=clock)
     places = BucketOpener(
         objects=context.objects, remotes=context.get(Remotes), clock=clock, context=context.get(Context)
+    )
+    target_guard = TargetGuard(
+        view=meta.view,
+        places=places,
+        remotes=context.get(Remotes),
+        list_reservations=partial(list_reservations, context),
     )
     pin_guard = PinGuard(context.get(Context).pins.ask_cluster, clock)
     nodes = Nodes(meta, GrpcCertificates(context.channels), clock)
@@ -75,7 +85,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         MergeKind(Steps(meta, clock, pin_guard.may_remove_block_lists)),
         MoveKind(meta=meta, survey=context.shards.survey, clock=clock),
         ImportKind(places),
-        MirrorKind(places),
+        MirrorKind(places, target_guard),
         *failover_kinds(regions.failover),
         regions.leaving,
         LeaderFailover(failover),

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from dwd.meta.core.control.iam.entities import Attributes
     from dwd.meta.core.control.rows import Role
     from dwd.meta.view import ControlView
+    from dwd.objects.transfer.reservations import Reservation
 
     Explainer = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | None]]
 
@@ -35,6 +36,8 @@ NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
 """Predicates that return whether a settings rollback must skip the given setting."""
 REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
 """Checks that raise if a feature still uses the remote S3 server with the given name."""
+RESERVATIONS: ExtensionPoint[Callable[[AdminContext], Awaitable[list[Reservation]]]] = ExtensionPoint()
+"""Hooks that list the locations on remote S3 servers where a feature keeps its data."""
 KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = ExtensionPoint()
 """Hooks that describe what stays readable after an encryption key is disabled."""
 SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()

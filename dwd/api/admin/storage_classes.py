@@ -10,6 +10,7 @@ import asyncio
 
 from dwd.api.admin import profiles
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.reservations import require_unreserved, reserve_tier
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.version_wait import await_version
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument
@@ -72,8 +73,8 @@ async def set_storage_class(context: AdminContext, name: str, profile: str, *, b
 async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
     """Assigns a remote tier to a storage class, after a test write, read and delete on that tier.
 
-    Raises InvalidArgument, NotFound for an unknown remote, Conflict if a node's release is too old, or the test's
-    error.
+    Raises InvalidArgument, NotFound for an unknown remote, Conflict if a node's release is too old or the location
+    overlaps other data, or the test's error.
     """
     _require_configurable(name)
     remote_tier = parse_remote_tier(text)
@@ -84,6 +85,7 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
             "some nodes run an older release that cannot read blocks from a remote tier",
             hint="check the versions with `dwctl node list`, and set the class after all nodes are upgraded",
         )
+    await require_unreserved(context, reserve_tier(context, remote_tier), str(remote_tier))
     await context.depots.check(remote_tier, deadline=context.deadline())
     await _store_setting(context, remote_tier.scheme, str(remote_tier))
     await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)

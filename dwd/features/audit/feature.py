@@ -1,7 +1,7 @@
 """Records requests in a tamper-evident log, archives the log, and exports it to a SIEM."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.admin.points import NODE_STATUS, SETTINGS_CHECKS, SYSTEM_BUCKETS
+from dwd.api.admin.points import NODE_STATUS, RESERVATIONS, SETTINGS_CHECKS, SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS
@@ -57,6 +57,9 @@ FEATURE = Feature(
         SQL_TABLES.add("dwd.features.audit.sql_table:TABLE"),
         DOCTOR_CHECKS.add("dwd.features.audit.doctor:CHECKS"),
         NODE_STATUS.add("dwd.features.audit.wiring:add_status"),
+        RESERVATIONS.add(
+            "dwd.features.audit.retention.anchors.reservations:list_reservations", when=has_records("audit.anchor")
+        ),
         SETTINGS_CHECKS.add("dwd.features.audit.retention.wiring:check_retention"),
         SYSTEM_BUCKETS.add("dwd.features.audit.retention.archive:is_audit_archive"),
         GUARDED_BUCKETS.add("dwd.features.audit.retention.archive:is_audit_archive"),

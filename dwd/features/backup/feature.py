@@ -1,7 +1,7 @@
 """Backs buckets up into repositories, archives their changes, and restores them."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS
+from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS, RESERVATIONS
 from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
@@ -78,6 +78,9 @@ FEATURE = Feature(
         DOCTOR_CHECKS.add("dwd.features.backup.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status", when=has_restores),
         REMOTE_CHECKS.add("dwd.features.backup.wiring:check_remote"),
+        RESERVATIONS.add(
+            "dwd.features.backup.catalogue.reservations:list_reservations", when=has_records("backup.repo")
+        ),
         KEY_WARNINGS.add("dwd.features.backup.wiring:backup_warning"),
         CONSOLE_PAGES.add("dwd.features.backup.pages:PAGES"),
         ALERT_RULES.add("dwd.features.backup.alerts:SECTIONS"),

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from typing import Protocol
 
 import structlog
 
@@ -85,13 +86,25 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
     )
 
 
+class MirrorGuard(Protocol):
+    """Protects the data that other jobs of this cluster keep in a mirror's target."""
+
+    async def check(self, spec: MirrorSpec) -> list[str]:
+        """Returns the plan's warnings about a new mirror's target. Raises Conflict if the target is not allowed."""
+        ...
+
+    async def protect(self, spec: MirrorSpec, job: JobId, target: RemoteBucket) -> RemoteBucket:
+        """Returns the target for one pass, without the keys of others. Raises Conflict if no pass is allowed."""
+        ...
+
+
 class MirrorKind:
     """The job kind that keeps one bucket in sync with another. Its only step runs until the job is canceled."""
 
     name = NAME
 
-    def __init__(self, places: BucketOpener) -> None:
-        self._places = places
+    def __init__(self, places: BucketOpener, guard: MirrorGuard | None = None) -> None:
+        self._places, self._guard = places, guard
         self._running: dict[JobId, MirrorStatus] = {}
         _ = _LAG.watch(self._collect_lags)
 
@@ -99,6 +112,7 @@ class MirrorKind:
         spec = read_spec(arguments)
         source, target = await self._open_buckets(spec)
         _ = await read_first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
+        warnings = await self._guard.check(spec) if self._guard else ()
         if spec.versions:
             count = await count_versions(*await self._places.open_versions(spec.between), spec.between.prefix)
         else:
@@ -114,6 +128,7 @@ class MirrorKind:
                 f"objects deleted from the source are {deletion_effect}",
                 *(("every version keeps its ID, time, tags and lock",) if spec.versions else ()),
             ),
+            warnings=tuple(warnings),
             estimates=(f"{count} now",),
             unit="bytes",
         )
@@ -186,13 +201,15 @@ class MirrorKind:
             return encode_status(replace(status, tally=tally))
 
         prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
+        source, target = await self._open_buckets(spec)
+        if self._guard:
+            target = await self._guard.protect(spec, job.id, target)
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.open_versions(spec.between)
             return await VersionSweep(
                 job, sides, status.tally, options, rate=rate, cursor=encode_cursor, is_mirror=True
             ).run()
-        source, target = await self._open_buckets(spec)
         sweep = Sweep(
             job,
             source,

@@ -12,6 +12,7 @@ from typing import Any
 import grpc
 
 from dwd.api.admin.filters import make_filter_error, make_unknown_word_error, parse_bucket_filter, parse_caller_filter
+from dwd.api.admin.reservations import require_unreserved
 from dwd.api.admin.tokens import list_tokens
 from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.blobs.table import ENDPOINTS
@@ -28,6 +29,7 @@ from dwd.features.audit.api.restart import restart_audit_log
 from dwd.features.audit.recording.core.queries import MATCHED, Page, Query
 from dwd.features.audit.recording.quota import read_space_shortages
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
+from dwd.features.audit.retention.anchors.reservations import reserve_anchor
 from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.archive import ArchiveState
 from dwd.features.audit.retention.exports import Form, export
@@ -166,6 +168,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     async def AddAnchor(self, request: pb.AddAnchorRequest, context: Context) -> pb.AuditAnchor:
         kind = parse_choice(AnchorKind, request.kind, "anchor kind", "audit.word")
         row = AnchorRow(kind=kind, place=request.place, authority=request.authority)
+        if kind is AnchorKind.REMOTE:
+            await require_unreserved(self._context, reserve_anchor(row.place, self._context.cluster), row.place)
         return anchor_message(request.name, await self._anchors.add(request.name, row))
 
     async def RemoveAnchor(self, request: pb.RemoveAnchorRequest, context: Context) -> pb.RemoveAnchorReply:

@@ -16,6 +16,7 @@ from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
+from dwd.features.backup.catalogue.reservations import require_free_location
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance import registry
@@ -62,6 +63,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             identity=parse_identity(request.identity) if request.identity else None,
             take_over=request.take_over,
         )
+        if spec.identity is None:  # an existing repository is never refused: only once attached is it protected
+            await require_free_location(self._context, spec.name, spec.location)
         repository = await registry.add_repo(self._dr, spec, self._probe)
         _log.info("repository added", repo=spec.name, location=spec.location, taken_over=spec.take_over, by=spec.by)
         return await self._describe_repository(spec.name, repository)

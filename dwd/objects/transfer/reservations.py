@@ -1,0 +1,76 @@
+"""Describes the locations that repositories, remote tiers and audit anchors keep for themselves.
+
+Nothing else in this cluster may write or delete there. A reservation names only the key prefixes that its owner uses,
+so a repository at the top of a bucket can share that bucket with a tier in a folder of another name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from urllib.parse import urlsplit
+
+from dwd.base.errors import Conflict
+from dwd.base.frozen import frozen
+from dwd.meta.view import ControlView
+from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.transfer.lookup import read_first_page
+from dwd.objects.transfer.remotes import Remotes
+
+OVERLAP = "remote.overlap"
+_AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
+
+
+@frozen
+class Reservation:
+    """The key prefixes of one owner in a remote's bucket. On a disk, they are paths, and `remote` is empty."""
+
+    owner: str
+    """The owner's kind and name, for messages."""
+    remote: str
+    bucket: str
+    prefixes: tuple[str, ...]
+    is_retired: bool = False
+    """Whether the owner no longer adds data. Some may remain."""
+    recognize: Callable[[HttpBucket], Awaitable[bool]] | None = None
+    """Returns whether a bucket holds the owner's data. By default, any key under the prefixes proves that."""
+
+    def holds(self, key: str) -> bool:
+        return key.startswith(self.prefixes)
+
+    def overlaps(self, *prefixes: str) -> bool:
+        return any(self.holds(prefix) or own.startswith(prefix) for prefix in prefixes for own in self.prefixes)
+
+
+def is_same_server(view: ControlView, first: str, second: str) -> bool:
+    """Returns whether two remotes are one, or have the same address. All of AWS counts as one server."""
+    return first == second or _find_server(view, first) == _find_server(view, second) is not None
+
+
+async def is_reserved_in(
+    reservation: Reservation, remote: str, bucket: str, view: ControlView, remotes: Remotes
+) -> bool:
+    """Returns whether the reservation lies in this bucket of this remote. Raises that server's errors.
+
+    One server can have several addresses. So a bucket of the same name at another address is searched for the owner's
+    data. The owner's own remote is not asked, and need not be reachable.
+    """
+    if reservation.bucket != bucket:
+        return False
+    if is_same_server(view, reservation.remote, remote):
+        return True
+    opened = await remotes.bucket(remote, bucket)
+    if reservation.recognize:
+        return await reservation.recognize(opened)
+    return any([await read_first_page(opened, prefix=prefix, after="") for prefix in reservation.prefixes])
+
+
+def make_overlap_error(location: str, owner: str, *, hint: str = "choose another bucket, prefix or folder") -> Conflict:
+    return Conflict(OVERLAP, f"{location} overlaps the data of {owner}", hint=hint)
+
+
+def _find_server(view: ControlView, remote: str) -> str | None:
+    """Returns the remote's host and port, "" for AWS, or None if the remote is unknown."""
+    if (row := view.remote(remote)) is None:
+        return None
+    address = urlsplit(row.endpoint)
+    return "" if (address.hostname or "").endswith(_AWS_DOMAINS) else address.netloc

@@ -1,0 +1,142 @@
+"""Mirrors, remote tiers, repositories and audit anchors of one cluster leave each other's data alone.
+
+The node is its own remote S3 server, under two addresses.
+"""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from dwd.features.backup.catalogue.reservations import TOP_LEVEL
+from tests.support.daemons.harness import Cluster, until
+from tests.support.s3.second_servers import SecondServer
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+
+class Site:
+    def __init__(self, cluster, folder):
+        self.cluster, self.folder = cluster, folder
+        own = {name: cluster.document["s3"][name] for name in ("endpoint", "access_key", "secret_key")}
+        self.s3 = SecondServer(name="dwd", **own).client()
+        cluster.env |= {"AWS_ACCESS_KEY_ID": own["access_key"], "AWS_SECRET_ACCESS_KEY": own["secret_key"]}
+        self.do("remote", "add", "cloud", "--endpoint", own["endpoint"])
+        self.do("remote", "add", "again", "--endpoint", own["endpoint"])
+        self.do("remote", "add", "by-name", "--endpoint", own["endpoint"].replace("127.0.0.1", "localhost"))
+        self.identity = str(folder / "vault.key")
+        self.recipient = self.do("backup", "keygen", self.identity)["recipient"]
+
+    def do(self, *arguments):
+        return self.cluster.dwctl(*arguments).good().json
+
+    def refusal(self, *arguments):
+        ran = self.cluster.dwctl(*arguments)
+        assert ran.code != 0, ran.out
+        assert "remote.overlap" in ran.err, ran.err
+        return ran.err
+
+    def create(self, bucket, *keys, **options):
+        self.s3.create_bucket(Bucket=bucket, **options)
+        for key in keys:
+            self.s3.put_object(Bucket=bucket, Key=key, Body=bucket.encode())
+
+    def contents(self, bucket):
+        listed = self.s3.list_objects_v2(Bucket=bucket).get("Contents", [])
+        return {entry["Key"]: self.s3.get_object(Bucket=bucket, Key=entry["Key"])["Body"].read() for entry in listed}
+
+    def add_repo(self, name, location):
+        return ("backup", "repo", "add", name, location, "--recipient", self.recipient)
+
+    def mirror(self, source, target, *options, remote="cloud"):
+        return ("bucket", "mirror", source, f"s3://{target}", "--remote", remote, "--every", "1h", "--yes", *options)
+
+    def run_first_pass(self, command):
+        earlier = {mirror["job"] for mirror in self.do("bucket", "mirrors")["mirrors"]}
+        self.do(*command)
+        (mirror,) = until(
+            "the first pass has ended",
+            lambda: [
+                m for m in self.do("bucket", "mirrors")["mirrors"] if m["next_unix_ms"] and m["job"] not in earlier
+            ],
+        )
+        return mirror
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("overlap")
+    cluster = Cluster(folder / "cluster", 1)
+    try:
+        yield Site(cluster.up(), folder)
+    finally:
+        cluster.down()
+
+
+def test_mirror_leaves_a_repository_in_its_target_alone(site):
+    site.create("far")
+    site.create("data", "a", "repo/config/taken", "repo/notes")
+    site.do(*site.add_repo("vault", "cloud:far/repo"))
+    site.do("backup", "policy", "set", "all", "--repo", "vault", "--bucket", "data")
+    site.do("backup", "run", "all")
+    files = site.contents("far")
+    assert all(key.removeprefix("repo/").startswith(TOP_LEVEL) for key in files)
+
+    for remote in ("cloud", "again", "by-name"):
+        assert "backup repository vault" in site.refusal(*site.mirror("data", "far", "--delete", remote=remote))
+    site.refusal(*site.mirror("data", "far/repo/packs/"))
+    site.refusal(*site.add_repo("inner", "again:far/repo/archive"))
+    site.refusal("storage-class", "set", "GLACIER", "--remote", "by-name/far/repo/packs")
+
+    mirror = site.run_first_pass(site.mirror("data", "far"))
+    assert mirror["troubles"] == 1
+    assert site.contents("far").items() >= (files | {"a": b"data", "repo/notes": b"data"}).items()
+    assert "repo/config/taken" not in site.contents("far")
+
+
+def test_nothing_is_set_up_where_a_mirror_deletes(site):
+    site.create("locked", ObjectLockEnabledForBucket=True)
+    site.create("photos", "p/a")
+    job = site.run_first_pass(site.mirror("photos", "locked/p/", "--delete"))["job"]
+
+    assert job in site.refusal(*site.add_repo("late", "again:locked/p/repo"))
+    assert job in site.refusal("storage-class", "set", "GLACIER", "--remote", "cloud/locked/p")
+    assert job in site.refusal("audit", "anchor", "add", "late", "--remote", "cloud/locked/p/roots")
+    assert job in site.refusal(*site.mirror("data", "locked"))
+    assert list(site.contents("locked")) == ["p/a"]
+
+    site.do("audit", "anchor", "add", "beside", "--remote", "cloud/locked/roots")
+    assert "audit anchor" in site.refusal(*site.mirror("photos", "locked/roots", "--delete"))
+
+
+def test_deleting_mirror_keeps_the_blocks_of_a_tier_that_no_class_uses_any_more(site):
+    site.create("cold", "stray")
+    site.create("films", "a")
+    site.do("storage-class", "set", "DEEP_ARCHIVE", "--remote", "cloud/cold/blocks")
+    site.s3.put_object(Bucket="films", Key="old", Body=os.urandom(300_000), StorageClass="DEEP_ARCHIVE")
+    (block,) = until("the block has moved", lambda: [key for key in site.contents("cold") if "blocks/" in key])
+    site.s3.put_object(Bucket="cold", Key=(kept := block[:-32] + "0" * 32), Body=b"stays in the tier")
+    site.s3.delete_object(Bucket="films", Key="old")
+    assert "remote tier" in site.refusal(*site.mirror("films", "cold", "--delete"))
+    site.refusal("storage-class", "set", "GLACIER", "--remote", "again/cold/blocks")
+
+    site.do("storage-class", "set", "DEEP_ARCHIVE", "default")
+    assert not site.run_first_pass(site.mirror("films", "cold", "--delete"))["troubles"]
+    assert set(site.contents("cold")) - {block} == {"a", kept}
+
+
+def test_later_mirror_does_not_overwrite_the_keys_of_an_earlier_one(site):
+    site.create("both")
+    site.create("first", "shared", "x")
+    site.create("second", "shared", "y")
+    job = site.run_first_pass(site.mirror("first", "both"))["job"]
+    assert f"belongs to mirror {job}" in site.run_first_pass(site.mirror("second", "both", remote="again"))["waits_for"]
+    assert site.contents("both") == {"shared": b"first", "x": b"first", "y": b"second"}
+
+
+def test_repository_is_refused_inside_the_folders_of_another(site):
+    site.do(*site.add_repo("outer", str(site.folder / "usb")))
+    (site.folder / "link").symlink_to(site.folder / "usb")
+    assert "backup repository outer" in site.refusal(*site.add_repo("inner", str(site.folder / "link" / "archive")))
+    site.do(*site.add_repo("beside", str(site.folder / "usb" / "second")))
