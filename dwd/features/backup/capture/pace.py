@@ -27,6 +27,8 @@ LAG_SECONDS = 0.1
 """The event loop lag that never slows a backup down."""
 REPORT_SECONDS = 1.5
 """How long a gateway process may take to report a request's latency."""
+LIMIT_LOOK_SECONDS = 1.0
+"""How soon waiting work notices a new bandwidth limit."""
 BATCH_BYTES_MIN, BATCH_BYTES_MAX, GENTLE_BATCH_BYTES = 64 * KIB, 64 * MIB, 4 * MIB
 _LATENCY_METRIC = "dwd.gateway.work.duration"
 _SIGNAL_BY_OPERATION = {
@@ -44,7 +46,10 @@ BUSY_A_SECOND, PACE = 10, 3.0
 
 
 class Pace:
-    """Throttles a backup on one node. Without `gives_way`, only `bytes_per_second` limits it, and 0 means no limit."""
+    """Throttles a backup or a restore on one node.
+
+    Without `gives_way`, only `bytes_per_second` limits it, and 0 means no limit.
+    """
 
     def __init__(self, dr: DrContext, *, bytes_per_second: int, gives_way: bool) -> None:
         self.gentle = False
@@ -92,7 +97,7 @@ class Pace:
             if not pause:
                 break
         while self._tokens is not None and (pause := self._tokens.take(work.bytes)):  # noqa: ASYNC110 - waits for time
-            await asyncio.sleep(pause)
+            await asyncio.sleep(min(pause, LIMIT_LOOK_SECONDS))
 
 
 class _ClientLatency:

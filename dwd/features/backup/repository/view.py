@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError
+from dwd.base.estimates import Work
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB, MIB
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, Span, VersionName
@@ -17,7 +18,7 @@ from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error
 from dwd.features.backup.repository.core.nodes import Root
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
-from dwd.features.backup.repository.core.placed_rows import decode_place, decode_placed_row, weigh
+from dwd.features.backup.repository.core.placed_rows import decode_place, decode_placed_row, object_size, weigh
 from dwd.features.backup.repository.core.ranges import group_nearby
 from dwd.features.backup.repository.core.rows import Row, decode_sort_key, sort_key, sort_prefix
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
@@ -32,6 +33,8 @@ PAGES_KEPT_MAX = 4
 WINDOW_BYTES_MIN, WINDOW_BYTES_MAX = 64 * KIB, 8 * MIB
 """The size of the rows whose bodies are read together. It grows as an iteration goes on."""
 DECODED_AT_ONCE = 1_024
+VERSION_NUMBER_BYTES = 8
+"""The length of the end of a sort key, in which the versions of one key differ."""
 EVERYTHING = Scope()
 
 
@@ -79,10 +82,10 @@ class View:
         return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
 
     async def versions(
-        self, scope: Scope = EVERYTHING, *, after: VersionName | None = None
+        self, scope: Scope = EVERYTHING, *, after: VersionName | None = None, last: VersionName | None = None
     ) -> AsyncIterator[SavedVersion]:
-        """Yields the versions in a scope in the order of their names, beginning after `after`."""
-        async for batch in self._iter_batches(*_bound(scope, after)):
+        """Yields the versions in a scope in the order of their names, above `after` and up to `last`."""
+        async for batch in self._iter_batches(*_bound(scope, after, last)):
             for version in batch:
                 if scope.covers(version.name.bucket, version.name.key):
                     yield version
@@ -116,6 +119,30 @@ class View:
                 )
                 versions, size = versions + span.versions, size + span.object_bytes
                 yield span
+
+    async def find_boundary(
+        self, scope: Scope, after: VersionName, last: VersionName, *, size: int, version_bytes: int
+    ) -> VersionName:
+        """Returns a name between two keys, up to which the versions above `after` have about `size` bytes.
+
+        Each version counts `version_bytes` more than its data. Returns `last` if there are no more bytes than that.
+        """
+        previous = b""
+        async for rows in self._iter_rows(*_bound(scope, after, last)):
+            for key, row in rows:
+                if size <= 0 and key[:-VERSION_NUMBER_BYTES] != previous[:-VERSION_NUMBER_BYTES]:
+                    return replace(decode_sort_key(key), version=0)
+                size, previous = size - object_size(row) - version_bytes, key
+        return last
+
+    async def estimate_totals(self, scope: Scope) -> Work:
+        """Returns about how many versions and bytes a scope has, without reading them. Archived changes are ignored."""
+        manifest, totals = self.manifest, Work()
+        if isinstance(self._top, Tree) or scope.covers(manifest.scope.bucket, manifest.scope.prefix):
+            return Work(objects=manifest.versions, bytes=manifest.object_bytes)
+        async for partition in self._reader.iter_partitions(self._top, *_bound(scope, None)):
+            totals += Work(objects=partition.totals.versions, bytes=partition.totals.object_bytes)
+        return totals
 
     async def content_root(self) -> str:
         """Computes the digest of all versions in the view. At a backup's timestamp, it equals that of the manifest."""
@@ -253,9 +280,10 @@ class View:
             raise Corrupt(error.code, message, hint=error.hint, **error.fields) from None
 
 
-def _bound(scope: Scope, after: VersionName | None) -> tuple[bytes, bytes]:
+def _bound(scope: Scope, after: VersionName | None, last: VersionName | None = None) -> tuple[bytes, bytes]:
     start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
-    return max(start, b"" if after is None else sort_key(after)), start + END
+    end = start + END if last is None else min(start + END, sort_key(last))
+    return min(max(start, b"" if after is None else sort_key(after)), end), end
 
 
 def _decode_rows(rows: list[Row], bodies: dict[bytes, bytes]) -> list[SavedVersion]:

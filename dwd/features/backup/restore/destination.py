@@ -21,13 +21,13 @@ from dwd.features.backup.restore.planner import (
     truncate_notes,
 )
 from dwd.features.backup.restore.settings import Settings
+from dwd.features.backup.restore.slice_job import SliceJob
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.commands import ControlCommand, SetBucketDocument
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.core.shard.commands import UnsealBucket
-from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
@@ -36,7 +36,7 @@ STRAY_OWNER = "admin"
 """The user who becomes a bucket's owner if the archive contains the bucket's objects but not its settings."""
 
 
-async def prepare_bucket(job: RunningJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
+async def prepare_bucket(job: SliceJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
     """Prepares the destination bucket for the items, and returns its row.
 
     The saved settings may be older than the items, so any missing versioning, object lock or named key is added
@@ -67,7 +67,7 @@ async def _find_bucket(dr: DrContext, bucket: str) -> BucketRow | None:
 
 
 async def execute_commands(
-    dr: DrContext, job: RunningJob, commands: Iterable[ControlCommand], settings: Settings
+    dr: DrContext, job: SliceJob, commands: Iterable[ControlCommand], settings: Settings
 ) -> None:
     """Runs control commands that restore settings, and adds the notes of `settings` to the restore's record."""
     for command in commands:
@@ -77,9 +77,11 @@ async def execute_commands(
                 for group in dr.meta.holders(command.bucket):
                     await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.bucket_epoch))
     if settings.notes:
-        record = await history.read_restore_record(dr, job.id)
-        notes = truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))
-        await history.save_restore_record(dr, job, replace(record, notes=notes))
+        await history.update_restore_record(
+            dr,
+            job.fence,
+            lambda record: replace(record, notes=truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))),
+        )
 
 
 def make_deleting_error(row: BucketRow) -> Busy:

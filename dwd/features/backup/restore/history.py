@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from collections.abc import Callable
+from dataclasses import field, fields, replace
 
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.core.content_root import EMPTY_ROOT
+from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX
+from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, sum_of_roots
+from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 
@@ -38,6 +41,21 @@ class Proof:
     """Existing unreadable versions whose data was rewritten. Each also counts as proven or kept."""
     saved_root: str = EMPTY_ROOT
     restored_root: str = EMPTY_ROOT
+
+
+def add_proofs(first: Proof, later: Proof) -> Proof:
+    """Returns the proof of two consecutive ranges of versions. Every field that is an integer is a count."""
+    counts = {name: getattr(first, name) + getattr(later, name) for name in _COUNTS}
+    return replace(
+        first,
+        **counts,
+        unsaved_names=(*first.unsaved_names, *later.unsaved_names)[:UNSAVED_NAMES_MAX],
+        saved_root=sum_of_roots((first.saved_root, later.saved_root)),
+        restored_root=sum_of_roots((first.restored_root, later.restored_root)),
+    )
+
+
+_COUNTS = tuple(entry.name for entry in fields(Proof) if entry.type == "int")
 
 
 @frozen
@@ -106,6 +124,12 @@ async def read_restore_record(dr: DrContext, job: JobId) -> Restoration:
 async def save_restore_record(dr: DrContext, job: RunningJob, record: Restoration) -> None:
     """Stores a restore's record. Fails if another runner has taken the job over."""
     await restorations(dr).put(zero_padded_name(job.id), record, fence=job.fence)
+
+
+async def update_restore_record(dr: DrContext, fence: Fence, change: Callable[[Restoration], Restoration]) -> None:
+    """Changes the record of the fence's job, which other nodes may be changing too. Raises as the two above do."""
+    known = await read_restore_record(dr, fence.job)
+    await restorations(dr).update(zero_padded_name(fence.job), lambda old: change(old or known), fence=fence)
 
 
 async def trim_restore_records(dr: DrContext) -> None:

@@ -28,7 +28,7 @@ from dwd.features.backup.restore import attempts, destination, history, records
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
 from dwd.features.backup.restore.history import Restoration
-from dwd.features.backup.restore.item_loop import process_items
+from dwd.features.backup.restore.item_step import process_items
 from dwd.features.backup.restore.planner import (
     BEGIN,
     SETTINGS,

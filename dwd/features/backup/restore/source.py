@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
@@ -97,16 +97,23 @@ class Source:
             if batch:
                 yield batch
 
-    async def scan(self, after: VersionName | None = None) -> AsyncIterator[tuple[list[Item], VersionName | None]]:
+    async def scan(
+        self,
+        after: VersionName | None = None,
+        *,
+        last: VersionName | None = None,
+        batch_bytes: Callable[[], int] = lambda: BATCH_OBJECT_BYTES,
+    ) -> AsyncIterator[tuple[list[Item], VersionName | None]]:
         """Yields the same as `batches`, each with the name after which a scan can resume, if there is one.
 
         Where few versions are to be restored, it also yields empty batches, so that the caller can save its progress.
+        The scan ends at `last`, unless it is of a sample. `batch_bytes` returns the size at which a batch is full.
         """
         if self.spec.versions is VersionChoice.NONE:
             return
-        chooser, batcher, scanned = Chooser(self.spec), _Batcher(self.dr.meta.view), 0
-        sample = self.spec.sample
-        versions = self._iter_sample(sample, after) if sample else self.view.versions(self.spec.scope, after=after)
+        chooser, batcher, scanned = Chooser(self.spec), _Batcher(self.dr.meta.view, batch_bytes), 0
+        sample, scope = self.spec.sample, self.spec.scope
+        versions = self._iter_sample(sample, after) if sample else self.view.versions(scope, after=after, last=last)
         async for saved in versions:
             for item in chooser.feed_version(saved):
                 if batch := batcher.add(item):
@@ -188,8 +195,8 @@ class Source:
 class _Batcher:
     """Gathers items into batches of one bucket and one shard, which fit one Raft command."""
 
-    def __init__(self, view: ControlView) -> None:
-        self._view = view
+    def __init__(self, view: ControlView, batch_bytes: Callable[[], int]) -> None:
+        self._view, self._batch_bytes = view, batch_bytes
         self._items: list[Item] = []
         self._place: tuple[str, GroupId] | None = None
         self._weight = self._size = 0
@@ -197,7 +204,7 @@ class _Batcher:
     def add(self, item: Item) -> list[Item]:
         """Adds an item. Returns the earlier items if it starts a new batch, and otherwise an empty list."""
         place, more = (item.bucket, self._view.group_of(item.bucket, item.slot.key)), item.command_bytes
-        used = max(len(self._items) / PLACEMENTS_MAX, self._weight / COMMAND_BYTES, self._size / BATCH_OBJECT_BYTES)
+        used = max(len(self._items) / PLACEMENTS_MAX, self._weight / COMMAND_BYTES, self._size / self._batch_bytes())
         # Ending early with a key keeps its versions in one command, and lets the cursor move.
         is_full = used >= 1 or self._weight + more > COMMAND_BYTES or (used > 7 / 8 and self._items[-1].resume)
         ended = self.take() if is_full or place != self._place else []

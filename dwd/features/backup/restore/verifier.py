@@ -25,22 +25,22 @@ from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedBlock, SavedV
 from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.restore.core.items import Item, look_alike, split_by_size
 from dwd.features.backup.restore.history import Proof
+from dwd.features.backup.restore.slice_job import SliceJob
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import (
     BLOCK_SECONDS,
     BLOCKS_AT_ONCE,
     GROUP_BYTES,
     VERSIONS_AT_ONCE,
+    BlockBudget,
     VersionWriter,
 )
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX, REPAIR_VERSION, InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.rows import PlacedBlock
-from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.at_rest import encryption_context
 from dwd.regions.replication import payload_codec
-from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import for_each_concurrent
 
 _log = structlog.get_logger("dwd.dr")
@@ -55,7 +55,7 @@ class RestoreVerifier:
     Raises Corrupt restore.unproven if a version differs from the backup and no other writer caused the difference.
     """
 
-    def __init__(self, source: Source, row: BucketRow, job: RunningJob, budget: ByteBudget) -> None:
+    def __init__(self, source: Source, row: BucketRow, job: SliceJob, budget: BlockBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget
         self._dr = source.dr
         self._repaired = 0

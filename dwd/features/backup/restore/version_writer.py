@@ -10,8 +10,10 @@ a caller that restores only some versions of a key first restores the latest one
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
+from typing import Protocol
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.checksum import crc32c
@@ -45,7 +47,6 @@ from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Piece
-from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.request_window import RequestWindow
 
@@ -65,13 +66,19 @@ Due = tuple[Item, int]
 """A version to write, and the timestamp of the version that it supersedes, or 0."""
 
 
+class BlockBudget(Protocol):
+    """Admits the blocks that a restore copies or reads back. `ByteBudget` implements it."""
+
+    def hold(self, size: int, *, deadline: float, line: Hashable = None) -> AbstractAsyncContextManager[None, None]: ...
+
+
 class VersionWriter:
     """Writes one batch of object versions to one bucket.
 
     `budget` limits the block bytes that all restores on a node hold in memory.
     """
 
-    def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: ByteBudget) -> None:
+    def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: BlockBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
         self._dr = source.dr
         self._uncommitted: set[StoredBlock] = set()
