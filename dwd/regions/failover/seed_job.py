@@ -12,12 +12,12 @@ import math
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.estimates import Speed, Work
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.regions import Federation, Region, RegionState
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.units import counted, format_bytes, format_duration
 from dwd.meta.core.shard.replication.queries import BATCHES_VERSION
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.read_through import open_seeding
@@ -86,7 +86,7 @@ class SeedKind:
         if job.step_name == SEED:
             await self._wait_until_seeded(job)
         elif job.step_name == CATCH_UP:
-            await self._wait_until_in_sync(job, self._parts.clock.unix_ms())
+            await self._catch_up(job)
         else:
             own = (await self._read_federation()).own
             await self._parts.change_config(lambda charter: transitions.mark_seeded(charter, own.number))
@@ -163,7 +163,17 @@ class SeedKind:
                 return
             await job.wait(max(LOOK_SECONDS, REST_FACTOR * (parts.clock.monotonic() - began)))
 
-    async def _wait_until_in_sync(self, job: RunningJob, since_unix_ms: int) -> None:
+    async def _catch_up(self, job: RunningJob) -> None:
+        """Waits until this region matches its sources. Raises Corrupt if only versions that they cannot read remain."""
+        since_unix_ms = self._parts.clock.unix_ms()
+        # While the first check goes on, a later source may send what an earlier one cannot read.
+        if await self._wait_until_in_sync(job, since_unix_ms) and (
+            incomplete := await self._wait_until_in_sync(job, since_unix_ms)
+        ):
+            raise _make_incomplete_error(incomplete)
+
+    async def _wait_until_in_sync(self, job: RunningJob, since_unix_ms: int) -> dict[str, SyncCheck]:
+        """Waits for a check against each source. Returns those that found unreadable versions, by the source's name."""
         proofs: dict[RegionId, SyncCheck] = {}
         while True:
             federation = await self._read_federation()
@@ -172,13 +182,14 @@ class SeedKind:
                 if not await self._parts.anti_entropy.advance_sync_check(federation.own, source, proof):
                     await job.report(blocker=proof.flaw)
                     break
-                if proof.left:
+                if proof.left > proof.unreadable:
                     message = (
                         f"versions were rejected or are corrupt ({proof.left}): run `dwctl geo verify` to list them"
                     )
                     raise Unavailable("failover.dead_letters", message)
             else:
-                return
+                sources = _list_seed_sources(federation)
+                return {source.name: proofs[source.number] for source in sources if proofs[source.number].unreadable}
             await job.wait(LOOK_SECONDS)
 
     def _find_unseeded_bucket(self, own: Region) -> str:
@@ -196,6 +207,23 @@ class SeedKind:
             message = f"region {federation.own.name} was removed from the federation"
             raise Conflict("federation.removed", message, hint="stop it, or see `dwctl region secede`")
         return federation
+
+
+def _make_incomplete_error(incomplete: Mapping[str, SyncCheck]) -> Corrupt:
+    missing = (
+        f"{counted(check.unreadable, 'version', commas=True)} that {source} cannot read"
+        for source, check in incomplete.items()
+    )
+    source, check = next(iter(incomplete.items()))
+    return Corrupt(
+        "failover.seed_incomplete",
+        f"everything has arrived except {' and '.join(missing)}",
+        hint=(
+            f"in {source}, `dwctl geo status` names the buckets, and `dwctl geo lag {check.unreadable_bucket} --list` "
+            "the versions; restore them there and run `dwctl region seed` here, or serve without them: "
+            "`dwctl region seed --serve-now`"
+        ),
+    )
 
 
 def _get_work_left(status: RegionStanding) -> Work:

@@ -81,6 +81,10 @@ class SyncCheck:
     flaw: str = ""
     """Why the latest attempt of this check failed."""
     left: int = 0
+    unreadable: int = 0
+    """How many of the versions in `left` the other region has, but cannot read."""
+    unreadable_bucket: str = ""
+    """The first bucket with such a version."""
     holds: bool = False
     due: float = 0.0
     pause_seconds: float = 0.0
@@ -155,12 +159,15 @@ class AntiEntropy:
         if proof.holds or self._clock.monotonic() < proof.due:
             return proof.holds
         if proof.at == Bookmark():
-            proof.flaw, proof.left = "", 0
+            proof.flaw, proof.left, proof.unreadable, proof.unreadable_bucket = "", 0, 0, ""
         accounts = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
         clashing = {account.name for account in accounts.unsettled}
         results, resume_at = await self.compare(own, other, proof.at, mend=True)
         for diff in results:
             proof.left += diff.counts[Cause.DAMAGED] + diff.counts[Cause.REFUSED]
+            if diff.unreadable:
+                proof.unreadable += diff.unreadable
+                proof.unreadable_bucket = proof.unreadable_bucket or diff.bucket
             if diff.trouble is not None:
                 if diff.bucket not in clashing or diff.trouble.code not in _BUCKET_ERROR_CODES:
                     proof.flaw = diff.trouble.message

@@ -27,6 +27,7 @@ from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.regions.membership.ports import A, Ask, Links
+from dwd.regions.replication.messages import UNREADABLE
 from dwd.regions.replication.object_replicator import ASK_SECONDS
 from dwd.regions.replication.tree import CompareRoot, SendAgain, TellLeaves, TellSightings, Trees, root_of
 from dwd.runtime.observability.metrics import Audience, counter
@@ -84,6 +85,8 @@ class BucketDiff:
     counts: Counter[Cause] = field(default_factory=Counter)
     examples: list[Difference] = field(default_factory=list)
     oldest: int = 0
+    unreadable: int = 0
+    """How many of the refused versions the other region has, but cannot read."""
     trouble: DwError | None = None
     by_rules: bool = False
     """Whether one region stores only part of the bucket.
@@ -96,6 +99,12 @@ class BucketDiff:
         self.counts[difference.cause] += 1
         if self.counts[difference.cause] <= EXAMPLES_MAX:
             self.examples.append(difference)
+        if (
+            difference.cause is Cause.REFUSED
+            and difference.lacked_here
+            and difference.newer.reason.startswith(UNREADABLE)
+        ):
+            self.unreadable += 1
         if difference.cause in {Cause.MISSING, Cause.UNDER_WAY} and not difference.relayed:
             self.oldest = min(self.oldest or difference.newer.since, difference.newer.since)
 

@@ -153,6 +153,10 @@ class SendBlock:
     staged: OfferPiece | None = None
 
 
+UNREADABLE = "the sending region cannot read it: "
+"""Begins the reason of a version whose block is missing or corrupt, although all its devices answered."""
+
+
 def error_to_ack(error: DwError) -> Acknowledgement:
     """Converts an error to an acknowledgment: DEFERRED if it is retryable, and REFUSED otherwise."""
     reason = f"{error}; {error.hint}" if error.hint else str(error)

@@ -30,6 +30,7 @@ from dwd.regions.replication.messages import (
     NO_PIECE,
     OFFERED_MAX,
     TAKEN,
+    UNREADABLE,
     WANTED,
     Acknowledgement,
     Offer,
@@ -392,7 +393,8 @@ class ObjectReplicator:
         except InvariantViolation:
             raise
         except DwError as error:  # repair may have moved the block, or will repair it
-            return replace(error_to_ack(error), reception=Reception.DEFERRED)
+            reason = f"{UNREADABLE if isinstance(error, Corrupt) else ''}{error_to_ack(error).reason}"
+            return Acknowledgement(reception=Reception.DEFERRED, reason=reason)
 
     async def _read_version(self, slot: Slot, offset: int) -> Parcel | None:
         meta, query = self.context.meta, GetParcel(bucket=self.row.name, slot=slot, offset=offset)

@@ -29,7 +29,14 @@ from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, Set
 from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPage
 from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, force_filtered_entries, predates_bucket_deletion
-from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, WANTED, Acknowledgement, Reception
+from dwd.regions.replication.messages import (
+    OFFERED_MAX,
+    REASON_CHARACTERS_MAX,
+    UNREADABLE,
+    WANTED,
+    Acknowledgement,
+    Reception,
+)
 from dwd.regions.replication.object_replicator import DELEGATED_BYTES_MIN, LOCAL_SECONDS, ObjectReplicator
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
@@ -234,7 +241,11 @@ async def _send_batch(
 
 
 def _schedule_retry(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) -> Debt:
-    """Returns the queue entry with the time and the reason of its next attempt."""
+    """Returns the queue entry with the time and the reason of its next attempt.
+
+    A version that cannot be read twice in a row becomes a dead letter, so that nothing waits for it. One failure proves
+    nothing, because repair may just have moved its block. It is retried as often as a deferred change.
+    """
     age_ms = earliest_unix_ms - stamp_ms(debt.changed)
     awaits_key = any(code in answer.reason for code in KEY_REFUSALS)
     pause_ms = {
@@ -243,4 +254,5 @@ def _schedule_retry(debt: Debt, answer: Acknowledgement, earliest_unix_ms: int) 
         Reception.REFUSED: min(max(age_ms // 2, DEFERRED_MS_MIN), PARKED_MS) if awaits_key else PARKED_MS,
     }[answer.reception]
     refused, reason = answer.reception is Reception.REFUSED, answer.reason[:REASON_CHARACTERS_MAX]
-    return replace(debt, due_unix_ms=earliest_unix_ms + pause_ms, reason=reason, parked=refused)
+    is_lost = reason.startswith(UNREADABLE) and debt.reason.startswith(UNREADABLE)
+    return replace(debt, due_unix_ms=earliest_unix_ms + pause_ms, reason=reason, parked=refused or is_lost)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from dwd.api.admin.context import OPERATOR
-from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, Corrupt, SafetyRefused, Unavailable
 from dwd.base.estimates import Speed, Work
 from dwd.base.regions import RegionState
 from dwd.base.units import format_duration
@@ -19,7 +20,7 @@ from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Health
 from dwd.regions.membership.core.config_changes import with_region
-from dwd.regions.replication import anti_entropy, sender
+from dwd.regions.replication import anti_entropy, send_queues, sender
 from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
 from dwd.regions.replication.seeded import SeedWatch
 from tests.support.cli.regions import backup, rest
@@ -150,6 +151,53 @@ async def test_a_new_region_serves_once_it_has_everything(two: World, monkeypatc
         assert (run.job.step, run.job.done, run.job.total, own(us).seeding) == (0, 0, 7_200, True)
         hold_objects(two)
     assert (await us.get("k"), await us.get("large"), own(us).seeding) == (b"x", bytes(7_200), False)
+
+
+IN_A_BLOCK = os.urandom(100_000)
+
+
+async def plan_seeding_with_unreadable_object(world: World, monkeypatch, error_type) -> tuple[Run, list]:
+    """Returns the job, and the failed reads of the object `bad`. It is readable again once the list holds None."""
+    eu, us = world.sites
+    read, failures = eu.node.context.blocks.read, []
+
+    async def read_all_but_one(block, *, owner, **options):
+        if owner.key == "bad" and None not in failures:
+            failures.append(block)
+            raise error_type("blocks.unreadable", "too few fragments")
+        return await read(block, owner=owner, **options)
+
+    monkeypatch.setattr(eu.node.context.blocks, "read", read_all_but_one)
+    monkeypatch.setattr(send_queues, "DEFERRED_MS_MAX", 20)
+    await as_newcomer(world)
+    await eu.put("bad", IN_A_BLOCK)
+    await eu.put("good", IN_A_BLOCK)
+    run = await Run(us, "seed").plan()
+    monkeypatch.setattr(run.job, "wait", lambda _: asyncio.sleep(0.02))
+    return run, failures
+
+
+async def test_seeding_ends_and_counts_what_the_source_has_lost(two: World, monkeypatch) -> None:
+    us = two.sites[1]
+    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, Corrupt)
+    with pytest.raises(Corrupt, match="everything has arrived except 1 version that eu cannot read"):
+        await asyncio.wait_for(run.steps(*seed_job.STEPS), 20)
+    assert (await us.get("good"), own(us).seeding) == (IN_A_BLOCK, True)
+
+    failures.append(None)
+    await rest(two)
+    await run.steps(*seed_job.STEPS)
+    assert (await us.get("bad"), own(us).seeding) == (IN_A_BLOCK, False)
+
+
+async def test_seeding_waits_for_a_device_that_is_away(two: World, monkeypatch) -> None:
+    us = two.sites[1]
+    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, Unavailable)
+    async with asyncio.TaskGroup() as group:
+        group.create_task(run.steps(*seed_job.STEPS))
+        await until(lambda: len(failures) > 4)
+        failures.append(None)
+    assert (await us.get("bad"), own(us).seeding) == (IN_A_BLOCK, False)
 
 
 async def test_the_plan_and_progress_of_a_seeding_weigh_objects_and_bytes(
