@@ -41,7 +41,7 @@ _BY_SUBJECT = {
     "object": "shared unshared",
     "protection": "ended key_disabled",
     "rebalance": "began ended",
-    "region": "behind caught_up current old_disks writes_withdrawn",
+    "region": "behind caught_up current loss_counted old_disks writes_withdrawn",
     "repair": "began ended",
     "review": "opened expired finished cancelled",
     "setting": "changed",
