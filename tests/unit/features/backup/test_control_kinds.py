@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import importlib
+import inspect
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -42,6 +43,8 @@ def text_of(node: ast.expr, names: dict[str, Any]) -> str:
             return text
         case ast.Name(id=name) if isinstance(names.get(name), str):
             return str(names[name])
+        case ast.Attribute(value=ast.Name(id=name), attr=attribute) if inspect.ismodule(names.get(name)):
+            return str(getattr(names[name], attribute))
         case ast.JoinedStr(values=pieces):
             return "".join(text_of(piece, names) for piece in pieces)
         case ast.FormattedValue(value=value):
