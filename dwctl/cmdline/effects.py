@@ -54,6 +54,7 @@ READING = frozenset(
         "failover readiness",
         "geo lag",
         "geo verify",
+        "heal damaged",
         "job watch",
         "metrics graph",
         "metrics query",

@@ -290,8 +290,13 @@ def object_info(
 
 def version_id(row: ObjectRow) -> str:
     """Returns the version ID that clients see. An imported version keeps its original ID."""
-    origin = decode_import_origin(row.headers, row.modified) if row.version > LATEST else None
-    return version_name(row.version) if origin is None else origin.version
+    return format_version_id(row.version, row.headers, row.modified)
+
+
+def format_version_id(version: int, headers: bytes, modified: int) -> str:
+    """Works like `version_id`, given the internal ID, the stored headers and the timestamp."""
+    origin = decode_import_origin(headers, modified) if version > LATEST else None
+    return version_name(version) if origin is None else origin.version
 
 
 async def collect_yielding(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:

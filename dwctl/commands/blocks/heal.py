@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.blocks import heal_damaged
 from dwctl.credentials import now_unix_ms
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
@@ -95,6 +96,9 @@ def list_(
     sink.table(heal_page.repairs_table(reply, {n.id: n.name for n in known}), as_document(reply))
     if reply.unreachable:
         sink.note(f"no response from: {', '.join(reply.unreachable)}")
+
+
+app.command(epilog=heal_damaged.EXAMPLE)(heal_damaged.damaged)
 
 
 @app.command(epilog="Example: dwctl heal retry --all")

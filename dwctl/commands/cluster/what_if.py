@@ -20,21 +20,26 @@ EXAMPLE = "Example: dwctl what-if --node n2; dwctl what-if --zone z1 --device 5f
 WHAT_IF_SECONDS = 3 * STATUS_SECONDS
 """The timeout of the request. The node waits for elections, and for nodes or regions that do not respond."""
 EXITS = {"serves": Exit.DONE, "recoverable": Exit.LOSS_RECOVERABLE, "lost": Exit.LOSS_OF_DATA}
+DeviceOption = Annotated[
+    list[str] | None, typer.Option(help="A device, with everything else on its disk or pool; repeatable.")
+]
+NodeOption = Annotated[list[str] | None, typer.Option(help="A node, with all its disks; repeatable.")]
+MetadataDiskOption = Annotated[
+    list[str] | None, typer.Option(metavar="NODE", help="The disk with this node's data_dir; repeatable.")
+]
+RackOption = Annotated[list[str] | None, typer.Option(help="A rack, as RACK or ZONE/RACK; repeatable.")]
+ZoneOption = Annotated[list[str] | None, typer.Option(help="A zone; repeatable.")]
 
 
 def what_if(
     client: Client,
     sink: Output,
     *,
-    device: Annotated[
-        list[str] | None, typer.Option(help="A device, with everything else on its disk or pool; repeatable.")
-    ] = None,
-    node: Annotated[list[str] | None, typer.Option(help="A node, with all its disks; repeatable.")] = None,
-    metadata_disk: Annotated[
-        list[str] | None, typer.Option(metavar="NODE", help="The disk with this node's data_dir; repeatable.")
-    ] = None,
-    rack: Annotated[list[str] | None, typer.Option(help="A rack, as RACK or ZONE/RACK; repeatable.")] = None,
-    zone: Annotated[list[str] | None, typer.Option(help="A zone; repeatable.")] = None,
+    device: DeviceOption = None,
+    node: NodeOption = None,
+    metadata_disk: MetadataDiskOption = None,
+    rack: RackOption = None,
+    zone: ZoneOption = None,
     region: Annotated[list[str] | None, typer.Option(help="A region of the federation; repeatable.")] = None,
 ) -> None:
     """Show what would happen if all of these were lost now. Changes nothing.
@@ -52,6 +57,8 @@ def what_if(
     )
     reply = client.ask(client.topology.WhatIf, request, seconds=WHAT_IF_SECONDS)
     sink.print_result(as_document(reply), "\n".join(map(escape_invisible, render_verdict(reply.verdict))))
+    if reply.verdict.outcome == "lost" and not region:
+        sink.note("`dwctl heal damaged` with the same options lists the objects that would be lost")
     if code := EXITS.get(reply.verdict.outcome, Exit.LOSS_UNKNOWN):
         raise typer.Exit(code)
 

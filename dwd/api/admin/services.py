@@ -216,6 +216,7 @@ BUILT_IN_SERVICES = (
             "HealStatus": STATUS_OR_NODE,
             "BucketHolding": STATUS_OR_NODE,
             "ListRepairs": STATUS_OR_NODE,
+            "ListDamaged": Access(roles=CONTENTS, effect=Effect.LIST),
             "RetryRepairs": OPERATE_OR_NODE,
             "SetHealing": OPERATE,
         },

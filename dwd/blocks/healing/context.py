@@ -5,6 +5,7 @@ from __future__ import annotations
 from dwd.base.frozen import frozen
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.healing.heal_queue import HealQueue
+from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.walker import Walker
@@ -17,3 +18,4 @@ class HealContext:
     queue: HealQueue
     ledger: RepairLog
     pacing: Pacing
+    recount: Recount

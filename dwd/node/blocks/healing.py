@@ -101,7 +101,8 @@ async def open_healing(
         unwatch = register_healing_gauges(walker.sum_counts, queue.count_failed, clock)
         try:
             async with _open_pacing(node_context, storage, meta, topology) as pacing:
-                yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=pacing)
+                recount = Recount(topology=topology, fragments=router, clock=clock)
+                yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=pacing, recount=recount)
         finally:
             unwatch()
             await worker.close()

@@ -721,6 +721,10 @@ class AdminMethods(ABC):
         'Lists the controls of the compliance frameworks, with their current status. Errors: InvalidArgument.\n\nframework: The framework to list. Empty means all.\n\nbucket: The bucket to assess. Empty means everywhere the framework is enabled.'
         return self._call('attestation', 'Attestation', 'ListControls', {'framework': framework, 'bucket': bucket}, changing=False)
 
+    def list_damaged(self, *, bucket: str | None = None, after: str | None = None, pages: bool | None = None, unrepairable: bool | None = None, devices: Iterable[str] | None = None, nodes: Iterable[str] | None = None, metadata_disks: Iterable[str] | None = None, racks: Iterable[str] | None = None, zones: Iterable[str] | None = None) -> heal_pb2.ListDamagedReply:
+        "Returns a page of the versions of a bucket that cannot be read, or that a loss would destroy. Under a compliance framework, only admins may call it. Errors: InvalidArgument, NotFound, Unavailable. If a shard does not answer, the error's field `next_after` continues the list after that shard.\n\nafter: The previous page's `next_after`.\n\npages: If true, every fragment is read and verified. Otherwise the devices answer from their indexes.\n\nunrepairable: If true, readable versions in blocks that cannot be repaired are listed too."
+        return self._call('heal', 'Healing', 'ListDamaged', {'bucket': bucket, 'after': after, 'pages': pages, 'unrepairable': unrepairable, 'devices': devices, 'nodes': nodes, 'metadata_disks': metadata_disks, 'racks': racks, 'zones': zones}, changing=False)
+
     def list_dead_letters(self, *, bucket: str | None = None, key: str | None = None, region: str | None = None) -> geo_pb2.GeoChanges:
         'Lists the changes that a region has rejected.'
         return self._call('geo', 'Geo', 'ListDeadLetters', {'bucket': bucket, 'key': key, 'region': region}, changing=False)

@@ -14,6 +14,7 @@ from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import make_filter_error, parse_bucket_filter
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import format_shard_list
+from dwd.api.admin.rpc.damaged import list_damaged
 from dwd.api.admin.rpc.outdated_counts import LeaderReport, list_outdated_shards
 from dwd.api.admin.rpc.protection import report_local_protection, sum_protection
 from dwd.api.admin.rpc.redundancy import count_bucket_redundancy, encode_redundancy, local_redundancy, survival
@@ -77,6 +78,9 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         repairs = [repair for _, answer in answers if answer is not None for repair in answer.repairs]
         repairs.sort(key=lambda repair: -repair.at_ms)
         return pb.ListRepairsReply(repairs=repairs[: criteria.limit], unreachable=_list_unreachable(answers))
+
+    async def ListDamaged(self, request: pb.ListDamagedRequest, context: Context) -> pb.ListDamagedReply:
+        return await list_damaged(self._context, request, self._context.role_of(peer_of(context)))
 
     async def RetryRepairs(self, request: pb.RetryRepairsRequest, context: Context) -> pb.RetryRepairsReply:
         block = _parse_block_id(request.block) if request.block else None

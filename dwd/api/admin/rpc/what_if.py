@@ -17,6 +17,7 @@ from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict
 from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.control.lookup import resolve_device, resolve_node
+from dwd.objects.damaged_versions import SupposedLoss
 from dwd.pb.admin.v1 import topology_pb2 as pb
 
 NAMES_MAX = 5000
@@ -27,12 +28,7 @@ TREE = "run `dwctl topology tree` to list the racks and zones"
 
 async def answer_what_if(context: AdminContext, request: pb.WhatIfRequest) -> pb.WhatIfReply:
     """Judges the loss of everything that the request names. Raises InvalidArgument or NotFound."""
-    local = (request.devices, request.nodes, request.metadata_disks, request.racks, request.zones)
-    if sum(map(len, (*local, request.regions))) > NAMES_MAX:
-        raise InvalidArgument("what_if.too_many", f"more than {NAMES_MAX:,} names", hint="name zones or nodes instead")
-    if request.regions and any(local):
-        message = "regions cannot be combined with devices, nodes, racks or zones"
-        raise InvalidArgument("what_if.mixed", message, hint="ask about the regions in a command of their own")
+    _check_names(request)
     if request.regions:
         return pb.WhatIfReply(verdict=encode_verdict(await judge_region_loss(context, request.regions)))
     assessor = context.survival.assessor
@@ -45,6 +41,27 @@ async def answer_what_if(context: AdminContext, request: pb.WhatIfRequest) -> pb
         nodes=model.hardware.list_names(lost.stopped),
         devices=sorted(map(hex_id, (lost.devices | model.hardware.list_devices(lost.nodes)) & model.readable)),
     )
+
+
+async def suppose_loss(context: AdminContext, request: pb.WhatIfRequest) -> tuple[SupposedLoss, tuple[str, ...]]:
+    """Returns what a loss within this region would destroy, with notes on it. Raises as `answer_what_if` does."""
+    _check_names(request)
+    assessor = context.survival.assessor
+    model = WhatIf(await assessor.picture())
+    verdict, lost = await assessor.survey.aside(partial(_judge_request, model, request))
+    groups, stalled = model.find_lost_groups(lost)
+    devices = lost.devices | model.hardware.list_devices(lost.nodes)
+    doubts = (finding.text for finding in verdict.findings if finding.outcome is Outcome.UNKNOWN)
+    return SupposedLoss(devices=devices, groups=groups, stalled_groups=stalled), (*verdict.notes, *doubts)
+
+
+def _check_names(request: pb.WhatIfRequest) -> None:
+    local = (request.devices, request.nodes, request.metadata_disks, request.racks, request.zones)
+    if sum(map(len, (*local, request.regions))) > NAMES_MAX:
+        raise InvalidArgument("what_if.too_many", f"more than {NAMES_MAX:,} names", hint="name zones or nodes instead")
+    if request.regions and any(local):
+        message = "regions cannot be combined with devices, nodes, racks or zones"
+        raise InvalidArgument("what_if.mixed", message, hint="ask about the regions in a command of their own")
 
 
 def make_endpoint_finding(loss: EndpointLoss) -> Finding:

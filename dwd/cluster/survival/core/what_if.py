@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Set
 
 from dwd.base.escaping import quote_for_shell
-from dwd.base.ids import DeviceId, NodeId
+from dwd.base.ids import DeviceId, GroupId, NodeId
 from dwd.base.rescue_hint import CONFIG_OPTION, ISSUE_COMMAND, USE_COMMAND
 from dwd.base.units import join_first_few
 from dwd.blocks.placement.topology import DeviceHealth
@@ -22,6 +22,7 @@ from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict, rank_outcome
 from dwd.cluster.survival.core.write_check import WriteCheck
 from dwd.meta.core.absences import AbsenceKind, list_absences
+from dwd.raft.core.types import MemberRole
 
 REINSTALL = "dwctl help reinstall-one-of-several-nodes"
 
@@ -73,6 +74,30 @@ class WhatIf:
         text = f"the disk under {doubt.file_systems} cannot be identified; if it is shared, {worst.reason}"
         return Verdict(findings=(*verdict.findings, Finding(outcome=Outcome.UNKNOWN, need=Need.NODES, text=text)))
 
+    def find_lost_groups(self, loss: Loss) -> tuple[frozenset[GroupId], frozenset[GroupId]]:
+        """Returns the Raft groups that would have no replica left, and those with replicas only on nodes that are down.
+
+        A node that can be restored from the metadata copy on its devices keeps its replicas.
+        """
+        damaged = loss.stopped - loss.nodes
+        is_restored = bool(damaged) and not loss.identity_dirs and self._has_metadata_copy(loss, damaged)
+        gone = loss.nodes if is_restored else loss.stopped
+        survivors = {
+            group.group: {each.node for each in group.configuration.members if each.role is not MemberRole.WITNESS}
+            - gone
+            for group in self.snapshot.groups
+            if group.configuration.members
+        }
+        return (
+            frozenset(group for group, nodes in survivors.items() if not nodes),
+            frozenset(group for group, nodes in survivors.items() if nodes and nodes.isdisjoint(self.running)),
+        )
+
+    def _has_metadata_copy(self, loss: Loss, damaged: Set[NodeId]) -> bool:
+        """Returns whether only one node is `damaged`, and a copy of its metadata outlives the loss."""
+        node, *others = damaged
+        return not others and node in self._reports and not self._reports[node].copy_devices <= loss.devices
+
     def _list_access_commands(self, loss: Loss) -> tuple[str, ...]:
         """Returns the commands that give root on a survivor an operator directory, if a machine's own may be gone."""
         is_any_down = len(self.running) < len(self.snapshot.topology.nodes)
@@ -120,9 +145,9 @@ class WhatIf:
 
     def _check_after_restoring(self, loss: Loss, damaged: Set[NodeId]) -> Iterator[Finding]:
         """Checks the needs once the `damaged` node is restored from its metadata copy. Yields nothing without one."""
-        node, *others = damaged
-        if others or node not in self._reports or self._reports[node].copy_devices <= loss.devices:
+        if not self._has_metadata_copy(loss, damaged):
             return
+        (node,) = damaged
         (name,) = self.hardware.list_names(damaged)
         has_all_devices = self.hardware.list_devices(damaged) <= self.readable - loss.devices
         restore = f"dwd restore-metadata {CONFIG_OPTION}" + ("" if has_all_devices else " --force")

@@ -858,3 +858,159 @@ class ShardHolding(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ShardHolding: _TypeAlias = ShardHolding  # noqa: Y015
+
+@_typing.final
+class ListDamagedRequest(_message.Message):
+    """The fields from `devices` on name a loss, as in WhatIfRequest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    PAGES_FIELD_NUMBER: _builtins.int
+    UNREPAIRABLE_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    METADATA_DISKS_FIELD_NUMBER: _builtins.int
+    RACKS_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    after: _builtins.str
+    """The previous page's `next_after`."""
+    pages: _builtins.bool
+    """If true, every fragment is read and verified. Otherwise the devices answer from their indexes."""
+    unrepairable: _builtins.bool
+    """If true, readable versions in blocks that cannot be repaired are listed too."""
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def metadata_disks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def racks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        after: _builtins.str = ...,
+        pages: _builtins.bool = ...,
+        unrepairable: _builtins.bool = ...,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        metadata_disks: _abc.Iterable[_builtins.str] | None = ...,
+        racks: _abc.Iterable[_builtins.str] | None = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "devices", b"devices", "metadata_disks", b"metadata_disks", "nodes", b"nodes", "pages", b"pages", "racks", b"racks", "unrepairable", b"unrepairable", "zones", b"zones"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListDamagedRequest: _TypeAlias = ListDamagedRequest  # noqa: Y015
+
+@_typing.final
+class DamagedVersion(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.str
+    version: _builtins.str
+    """The S3 version ID. It is "null" in a bucket without versioning."""
+    size: _builtins.int
+    state: _builtins.str
+    """"lost", "unavailable" (until a node or remote tier responds again), or "unrepairable" (readable without redundancy)."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        version: _builtins.str = ...,
+        size: _builtins.int = ...,
+        state: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "size", b"size", "state", b"state", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DamagedVersion: _TypeAlias = DamagedVersion  # noqa: Y015
+
+@_typing.final
+class DamageCounts(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHECKED_FIELD_NUMBER: _builtins.int
+    CHECKED_BYTES_FIELD_NUMBER: _builtins.int
+    LOST_FIELD_NUMBER: _builtins.int
+    UNAVAILABLE_FIELD_NUMBER: _builtins.int
+    UNREPAIRABLE_FIELD_NUMBER: _builtins.int
+    checked: _builtins.int
+    """The versions that were examined."""
+    checked_bytes: _builtins.int
+    lost: _builtins.int
+    unavailable: _builtins.int
+    unrepairable: _builtins.int
+    def __init__(
+        self,
+        *,
+        checked: _builtins.int = ...,
+        checked_bytes: _builtins.int = ...,
+        lost: _builtins.int = ...,
+        unavailable: _builtins.int = ...,
+        unrepairable: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checked", b"checked", "checked_bytes", b"checked_bytes", "lost", b"lost", "unavailable", b"unavailable", "unrepairable", b"unrepairable"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DamageCounts: _TypeAlias = DamageCounts  # noqa: Y015
+
+@_typing.final
+class ListDamagedReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    COUNTS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    next_after: _builtins.str
+    """Empty after the last page."""
+    @_builtins.property
+    def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___DamagedVersion]:
+        """It may be empty although more pages follow."""
+
+    @_builtins.property
+    def counts(self) -> Global___DamageCounts:
+        """The counts of this page."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What else the loss includes, and what is not known about it."""
+
+    def __init__(
+        self,
+        *,
+        versions: _abc.Iterable[Global___DamagedVersion] | None = ...,
+        next_after: _builtins.str = ...,
+        counts: Global___DamageCounts | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["counts", b"counts", "next_after", b"next_after", "notes", b"notes", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListDamagedReply: _TypeAlias = ListDamagedReply  # noqa: Y015

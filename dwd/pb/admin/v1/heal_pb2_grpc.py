@@ -51,6 +51,11 @@ class HealingStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsReply.FromString,
                 _registered_method=True)
+        self.ListDamaged = channel.unary_unary(
+                '/dwd.admin.v1.Healing/ListDamaged',
+                request_serializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedReply.FromString,
+                _registered_method=True)
         self.RetryRepairs = channel.unary_unary(
                 '/dwd.admin.v1.Healing/RetryRepairs',
                 request_serializer=dwd_dot_admin_dot_v1_dot_heal__pb2.RetryRepairsRequest.SerializeToString,
@@ -88,6 +93,15 @@ class HealingServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListDamaged(self, request, context):
+        """Returns a page of the versions of a bucket that cannot be read, or that a loss would destroy. Under a compliance
+        framework, only admins may call it. Errors: InvalidArgument, NotFound, Unavailable. If a shard does not answer, the
+        error's field `next_after` continues the list after that shard.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RetryRepairs(self, request, context):
         """Retries deferred repairs immediately. Errors: NotFound (the block has no deferred repair).
         """
@@ -119,6 +133,11 @@ def add_HealingServicer_to_server(servicer, server):
                     servicer.ListRepairs,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsReply.SerializeToString,
+            ),
+            'ListDamaged': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListDamaged,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedReply.SerializeToString,
             ),
             'RetryRepairs': grpc.unary_unary_rpc_method_handler(
                     servicer.RetryRepairs,
@@ -214,6 +233,33 @@ class Healing:
             '/dwd.admin.v1.Healing/ListRepairs',
             dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_heal__pb2.ListRepairsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListDamaged(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Healing/ListDamaged',
+            dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_heal__pb2.ListDamagedReply.FromString,
             options,
             channel_credentials,
             insecure,

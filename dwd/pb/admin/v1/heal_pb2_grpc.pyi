@@ -41,6 +41,11 @@ class HealingStub:
     bucket).
     """
     ListRepairs: _grpc.UnaryUnaryMultiCallable[_heal_pb2.ListRepairsRequest, _heal_pb2.ListRepairsReply]
+    ListDamaged: _grpc.UnaryUnaryMultiCallable[_heal_pb2.ListDamagedRequest, _heal_pb2.ListDamagedReply]
+    """Returns a page of the versions of a bucket that cannot be read, or that a loss would destroy. Under a compliance
+    framework, only admins may call it. Errors: InvalidArgument, NotFound, Unavailable. If a shard does not answer, the
+    error's field `next_after` continues the list after that shard.
+    """
     RetryRepairs: _grpc.UnaryUnaryMultiCallable[_heal_pb2.RetryRepairsRequest, _heal_pb2.RetryRepairsReply]
     """Retries deferred repairs immediately. Errors: NotFound (the block has no deferred repair)."""
     SetHealing: _grpc.UnaryUnaryMultiCallable[_heal_pb2.SetHealingRequest, _heal_pb2.SetHealingReply]
@@ -59,6 +64,11 @@ class HealingAsyncStub(HealingStub):
     bucket).
     """
     ListRepairs: _aio.UnaryUnaryMultiCallable[_heal_pb2.ListRepairsRequest, _heal_pb2.ListRepairsReply]  # type: ignore[assignment]
+    ListDamaged: _aio.UnaryUnaryMultiCallable[_heal_pb2.ListDamagedRequest, _heal_pb2.ListDamagedReply]  # type: ignore[assignment]
+    """Returns a page of the versions of a bucket that cannot be read, or that a loss would destroy. Under a compliance
+    framework, only admins may call it. Errors: InvalidArgument, NotFound, Unavailable. If a shard does not answer, the
+    error's field `next_after` continues the list after that shard.
+    """
     RetryRepairs: _aio.UnaryUnaryMultiCallable[_heal_pb2.RetryRepairsRequest, _heal_pb2.RetryRepairsReply]  # type: ignore[assignment]
     """Retries deferred repairs immediately. Errors: NotFound (the block has no deferred repair)."""
     SetHealing: _aio.UnaryUnaryMultiCallable[_heal_pb2.SetHealingRequest, _heal_pb2.SetHealingReply]  # type: ignore[assignment]
@@ -92,6 +102,17 @@ class HealingServicer(metaclass=_abc_1.ABCMeta):
         request: _heal_pb2.ListRepairsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_heal_pb2.ListRepairsReply, _abc.Awaitable[_heal_pb2.ListRepairsReply]]: ...
+
+    @_abc_1.abstractmethod
+    def ListDamaged(
+        self,
+        request: _heal_pb2.ListDamagedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_heal_pb2.ListDamagedReply, _abc.Awaitable[_heal_pb2.ListDamagedReply]]:
+        """Returns a page of the versions of a bucket that cannot be read, or that a loss would destroy. Under a compliance
+        framework, only admins may call it. Errors: InvalidArgument, NotFound, Unavailable. If a shard does not answer, the
+        error's field `next_after` continues the list after that shard.
+        """
 
     @_abc_1.abstractmethod
     def RetryRepairs(
