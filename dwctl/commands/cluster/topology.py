@@ -59,7 +59,7 @@ def tree(
         for line in _format_node_notes(reply.domains):
             sink.note(line)
     if reply.now.unreadable:
-        sink.note(f"blocks of {', '.join(reply.now.unreadable)} may already be unreadable; see `dwctl heal status`")
+        sink.note(f"blocks of {', '.join(reply.now.unreadable)} may already be unreadable; see `dwctl heal damaged`")
     if reply.now.groups_stopped:
         sink.note(f"already without quorum: {_format_stopped_groups(reply.now)}; see `dwctl raft status`")
     for caveat in reply.doubts:

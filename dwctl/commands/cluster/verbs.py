@@ -92,5 +92,7 @@ def verify(
             f"{stats['blocks_unreadable']:,} unreadable, {stats['blocks_unknown']:,} unknown (a device did not respond)"
         ),
     )
+    if stats["blocks_unreadable"] or stats["blocks_unknown"]:
+        sink.note(f"`dwctl heal damaged{' --pages' if pages else ''}` lists the objects that cannot be read")
     if stats["blocks_degraded"] or stats["blocks_unreadable"] or stats["blocks_unknown"]:
         raise typer.Exit(1)

@@ -444,7 +444,7 @@ def _unreadable_error(walk: Walk) -> Corrupt:
     return Corrupt(
         "bucket.blocks_unreadable",
         f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {ids}",
-        hint="bring the devices back online, or check `dwctl heal list`; then start the job again",
+        hint="bring the devices back online, or check `dwctl heal damaged`; then start the job again",
     )
 
 

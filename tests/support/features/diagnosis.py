@@ -159,6 +159,7 @@ LOSS = SingleLoss(level="node", domain="n2", outcome=Outcome.LOST, reason="group
 FIRING = [
     ("node-down", "advice", "the node is in maintenance", second("nodes", up=False, in_maintenance=True)),
     ("failed-over", "advice", "n2", second("nodes", failed_over=True)),
+    ("unreadable-data", "critical", "too few fragments", sound(has_unreadable_blocks=True)),
     ("unknown-redundancy", "warning", "still being counted", sound(is_redundancy_unknown=True)),
     ("single-failure", "warning", "node n2: without it, group 1", sound(single_losses=(LOSS,))),
     (

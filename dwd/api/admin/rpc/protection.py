@@ -82,6 +82,8 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
         # The shard leaders may not have noticed the failure yet.
         redundancy.stored.ClearField("device_failures_tolerated")
         redundancy.stored.ClearField("node_failures_tolerated")
+    if redundancy.stored.device_failures_tolerated < 0:
+        reply.reasons.append("some blocks cannot be read; `dwctl heal damaged` lists their objects")
 
 
 def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:

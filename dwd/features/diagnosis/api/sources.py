@@ -93,6 +93,7 @@ async def read_status_facts(context: FeatureContext) -> Addition:
         objects=objects,
         single_losses=tuple(map(_decode_single_loss, reply.if_lost)),
         is_redundancy_unknown=bool(reply.uncounted_shards) and reply.health != "healthy",
+        has_unreadable_blocks=reply.redundancy.stored.device_failures_tolerated < 0,
         underprotected_blocks=reply.redundancy.stored.underprotected_blocks,
         unconverted_buckets=tuple(reply.redundancy.stored.unconverted_buckets),
     )

@@ -153,6 +153,7 @@ class Facts:
     single_losses: tuple[SingleLoss, ...] = ()
     is_redundancy_unknown: bool = False
     """Whether blocks are still being counted in a cluster that is not healthy."""
+    has_unreadable_blocks: bool = False
     underprotected_blocks: int = 0
     unconverted_buckets: tuple[str, ...] = ()
     """Buckets in which some blocks have only one copy, although the bucket is configured for redundancy."""

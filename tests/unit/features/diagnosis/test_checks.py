@@ -59,6 +59,7 @@ QUIET = [
     ("failed-over", second("nodes", failed_over=True, up=False)),
     ("survival-goal", sound(buckets=NONE)),
     ("single-failure", sound(single_losses=(replace(LOSS, outcome=Outcome.SERVES),))),
+    ("unreadable-data", DOWN),
     ("unknown-redundancy", replace(DOWN, is_redundancy_unknown=True)),
     ("broken-link", SOUND),
     ("wrong-mtu", SOUND),

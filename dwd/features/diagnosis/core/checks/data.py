@@ -45,6 +45,17 @@ def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "unreadable-data",
+    "Some objects cannot be read",
+    "They are lost, unless a device comes back or a backup has them.",
+    Source.STATUS,
+)
+def check_unreadable_data(facts: Facts) -> Iterator[DoctorFinding]:
+    if facts.has_unreadable_blocks:
+        yield critical("cluster", "some blocks have too few fragments", "dwctl heal damaged")
+
+
+@check(
     "unknown-redundancy",
     "The redundancy of stored blocks is unknown",
     "Blocks may lack fragments that repair has not found yet.",
@@ -157,6 +168,7 @@ def check_vault(facts: Facts) -> Iterator[DoctorFinding]:
 
 CHECKS = (
     no_redundancy,
+    check_unreadable_data,
     check_unknown_redundancy,
     check_single_failures,
     survival_goal,
