@@ -19,7 +19,6 @@ from dwd.base.units import DAY_MS, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.intervals import MARKER_SECONDS, RELOAD_SECONDS, Collector, archive_interval
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
     ANY_MAP,
@@ -47,6 +46,7 @@ from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.chain import write_end_marker
 from dwd.features.backup.repository.core.segments import Segment, archive_folder_path
 from dwd.features.backup.repository.core.values import ArchiveEnd

@@ -23,10 +23,10 @@ from dwd.base.work import collect
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.features.backup.capture.batch_reads import estimate_read_bytes, lower_read_priority, read_batch, split_by_size
 from dwd.features.backup.capture.holds import history_lost_error
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedBlock, SavedChange, SavedVersion, VersionName
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.meta.core.shard.changelog.commands import VersionImage
 from dwd.meta.core.shard.queries import FindBlocks, GetBlocks

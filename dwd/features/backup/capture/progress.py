@@ -6,11 +6,11 @@ from dwd.base.estimates import Work
 from dwd.base.ids import GroupId
 from dwd.base.units import counted, format_bytes, format_time_left
 from dwd.features.backup.capture.holds import SHARDS_AT_ONCE
-from dwd.features.backup.capture.pace import BACKUP_SPEED
 from dwd.features.backup.capture.policy_cursors import shards_of
 from dwd.features.backup.catalogue.entries import Policy
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.pace import BACKUP_SPEED
 from dwd.meta.core.shard.queries import GetUsage
 from dwd.runtime.concurrency import fan_out
 

@@ -33,7 +33,6 @@ from dwd.base.replication import Consistency
 from dwd.base.units import counted, format_bytes, format_instant, join_first_few
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost_error, hold_name
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
@@ -52,7 +51,7 @@ from dwd.features.backup.capture.policy_cursors import (
     summarize_loss,
 )
 from dwd.features.backup.capture.progress import describe_full_backup, measure_scope
-from dwd.features.backup.capture.spread import Peers, list_other_nodes
+from dwd.features.backup.capture.spread import Peers
 from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.capture.tree_builder import NEVER, Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
@@ -60,6 +59,7 @@ from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_dig
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core import values
@@ -67,6 +67,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.writer import Writer, open_writer
+from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.records import zero_padded_name

@@ -18,10 +18,10 @@ from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
 from dwd.features.backup.capture.batch_reads import split_by_size
 from dwd.features.backup.capture.copier import Copier, CopyInterruptedError
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope, VersionName
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.writer import Writer
 from dwd.meta.core.shard.changelog.commands import ScanVersions, VersionImage
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX

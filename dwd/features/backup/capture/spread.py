@@ -18,17 +18,15 @@ import structlog
 
 from dwd.base.errors import Busy, DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id
-from dwd.base.units import MIB
-from dwd.features.backup.capture.pace import BACKUP_SPEED, Pace
-from dwd.features.backup.capture.policy_cursors import CHECKPOINTS_VERSION
+from dwd.base.ids import GroupId, NodeId, hex_id
 from dwd.features.backup.capture.progress import measure_shards
 from dwd.features.backup.capture.scanner import FIRST_NAME, KeyRange, Scanner, Slice, SliceResult
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope, VersionName
+from dwd.features.backup.pace import BACKUP_SPEED, Pace
 from dwd.features.backup.repository.writer import open_writer
-from dwd.meta.core.control.rows import Liveness
+from dwd.features.backup.sharing import count_nodes_for_rate
 from dwd.meta.core.shard.resharding.commands import FindMedian
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -39,8 +37,6 @@ RANGES_PER_NODE = 4
 """More ranges than nodes keep all nodes busy until near the end."""
 SPREAD_SECONDS_MIN = 10.0
 """A scan whose nominal duration is shorter stays on one node."""
-NODE_BYTES_PER_SECOND_MIN = 1 * MIB
-"""The smallest share of a bandwidth limit for which another node takes part."""
 IDLE_SECONDS = 120.0
 """How long a node keeps a repository open after its last slice."""
 
@@ -70,13 +66,6 @@ class Peers(Protocol):
     async def scan(self, node: NodeId, request: SliceRequest) -> SliceResult:
         """Runs a slice on that node. Raises DwError."""
         ...
-
-
-def list_other_nodes(dr: DrContext) -> list[NodeId]:
-    """Returns the other nodes that may take part in a scan."""
-    if dr.meta.version(CONTROL_GROUP) < CHECKPOINTS_VERSION:
-        return []
-    return [row.node for row in dr.meta.view.topology().nodes if row.node != dr.node and row.liveness is Liveness.UP]
 
 
 async def divide_keys(dr: DrContext, scope: Scope, nodes: int) -> list[KeyRange]:
@@ -135,8 +124,7 @@ class ScanRound:
     async def run(self, local: RunSlice, others: dict[NodeId, RunSlice]) -> None:
         """Raises the errors of `local` and `save`. Another node that fails takes no further part in this round."""
         nodes: list[NodeId | None] = [None, *others]
-        if rate := self._order.bytes_per_second:
-            del nodes[max(1, rate // NODE_BYTES_PER_SECOND_MIN) :]
+        del nodes[count_nodes_for_rate(self._order.bytes_per_second, len(nodes)) :]
         del nodes[len(self._waiting) :]
         self._working = len(nodes)
 

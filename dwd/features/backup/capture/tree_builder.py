@@ -39,7 +39,6 @@ from dwd.base.units import MIB
 from dwd.features.backup.capture.batch_reads import split_by_size
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold, history_lost_error
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.policy_cursors import (
     ALL_SHARDS,
     ANY_MAP,
@@ -61,16 +60,17 @@ from dwd.features.backup.capture.spread import (
     ScanRound,
     SliceRequest,
     divide_keys,
-    list_other_nodes,
 )
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedChange, VersionName
 from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.archive import SegmentWalk, read_segment
 from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core.values import Manifest, ShardPosition
 from dwd.features.backup.repository.repack import repack_tree
 from dwd.features.backup.repository.writer import Draft, Writer
+from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, TrimHistory, VersionImage
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.runtime.concurrency import for_each_concurrent

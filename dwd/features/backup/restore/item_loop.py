@@ -10,9 +10,9 @@ from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import SLOW_LINK_SECONDS
-from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import VersionName
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.restore.core.items import Item, fit_to_bucket
 from dwd.features.backup.restore.core.order import NameRange
 from dwd.features.backup.restore.destination import prepare_bucket

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.json_form import from_json, to_json
-from dwd.features.backup.capture.pace import Pace
+from dwd.features.backup.pace import Pace
 from dwd.features.backup.restore import history
 from dwd.features.backup.restore.core.order import list_ranges
 from dwd.features.backup.restore.item_loop import ItemLoop, Tally

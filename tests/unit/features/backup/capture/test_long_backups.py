@@ -14,8 +14,9 @@ import pytest
 from dwd.base.errors import Busy, StorageFailed, Unavailable
 from dwd.base.json_form import from_json
 from dwd.base.units import GIB, MIB
+from dwd.features.backup import pace
 from dwd.features.backup.api import peers
-from dwd.features.backup.capture import pace, prune_turns, run_job, tree_builder
+from dwd.features.backup.capture import prune_turns, run_job, tree_builder
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.hold_limits import FreeSpace, MetadataDisk, cap_hold_limit, compute_hold_limit
 from dwd.features.backup.capture.policies import schedule_name

@@ -10,7 +10,8 @@ from dwd.base.estimates import Work
 from dwd.base.units import MIB
 from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.store import ErasureBlockStore
-from dwd.features.backup.capture import batch_reads, pace
+from dwd.features.backup import pace
+from dwd.features.backup.capture import batch_reads
 from dwd.runtime.observability.metrics import SECONDS_BOUNDS, Histogram
 
 STEP_SECONDS, HEADS_PER_SECOND, SECONDS = 0.02, 25, 300

@@ -1,4 +1,4 @@
-"""Limits a backup's bandwidth, and slows it down where that makes clients faster.
+"""Limits the bandwidth of a backup or a restore, and slows a backup down where that makes clients faster.
 
 A backup competes with clients for disks and for the node's processor. Each device throttles the backup's reads itself
 (`dwd.blocks.devices.pacing`). This module covers the processor and the metadata, with an `AdaptivePacer` that watches
