@@ -71,6 +71,8 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "seed": "Determines the keys of the sample.",
         "accounts": "`true` also restores users, keys, tokens and cluster settings.",
         "connect": "`true` also restores remotes, lifecycle rules, notifications and access logging.",
+        "first": "The buckets to restore before the others, separated by commas.",
+        "bandwidth": "The most bytes per second of all nodes together, such as `50MiB`.",
         "fresh": "`true` ignores an unfinished restore.",
         "drill": "`true` omits access keys, access rules and compliance frameworks.",
     },

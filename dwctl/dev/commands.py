@@ -18,6 +18,8 @@ from dwctl.commands.features.backup.restore import (
     KIND,
     AtOption,
     BackupOption,
+    BandwidthOption,
+    FirstOption,
     SampleOption,
     SeedOption,
     fetch_restore_record,
@@ -95,6 +97,8 @@ def up(
     drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
     sample: SampleOption = "",
     seed: SeedOption = "",
+    first: FirstOption = None,
+    bandwidth: BandwidthOption = "",
 ) -> None:
     """Start a new or stopped development cluster or federation. Waits until every node serves S3."""
     names = parse_region_names(regions, witness)
@@ -102,7 +106,7 @@ def up(
     folder = DevFolder(root=directory)
     at = prepare_job_arguments("backup.restore", {"at": at}, sink)["at"]
     fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
-    fields |= {"sample": sample, "seed": seed}
+    fields |= {"sample": sample, "seed": seed, "first": ",".join(first or ()), "bandwidth": bandwidth}
     founding = build_restore_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = parse_supervision(folder, slots, release)
     with lock_folder(folder), sink.report_steps() as report:

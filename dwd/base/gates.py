@@ -35,6 +35,7 @@ RETURNS = _gate(22, "A region that was out of service takes clients only once it
 READINESS_TRIALS = _gate(22, "The budget of requests for readiness trials can be set.")
 RUNBOOK_CHECKS = _gate(22, "Stored runbooks are dry-run on a schedule.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
+RESTORE_PACING = _gate(22, "A restore can have a bandwidth limit and take named buckets first, and records its speed.")
 
 # Series 1.4
 APPROVAL_DELAY = _gate(21, "Operations that remove protection can wait for an approval.")

@@ -41,6 +41,7 @@ _UPGRADE: Mapping[str, Rewrite] = {
 }
 _VALUES: Mapping[str, Mapping[str, Rewrite]] = {
     "authority.rotate": {"operators_minutes": partial(convert_to_unit, unit="minutes")},
+    "backup.restore": {"bandwidth": normalize_rate},
     "backup.verify": {"timeout": normalize_duration},
     "bucket.copy": {"rate": normalize_rate},
     "bucket.import": {"rate": normalize_rate},

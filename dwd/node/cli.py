@@ -105,6 +105,10 @@ def init(
     drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
     sample: Annotated[str, typer.Option(help="With --drill: restore only a sample, such as 50GiB or 1%.")] = "",
     seed: Annotated[str, typer.Option(help="Determines the keys of the sample.")] = "",
+    first: Annotated[
+        list[str] | None, typer.Option(metavar="BUCKET", help="Restore this bucket before the others; repeat for more.")
+    ] = None,
+    bandwidth: Annotated[str, typer.Option(help="Bytes per second of the restore, such as 50MiB.")] = "",
     as_json: JsonFlag = False,
 ) -> None:
     """Create a cluster with its ID, CA, first operator and first access key. Does not start the daemon."""
@@ -117,7 +121,7 @@ def init(
     folder = operator_dir or settings.node.identity_dir.parent / "operator"
     order = b""
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
-    options |= {"sample": sample, "seed": seed}
+    options |= {"sample": sample, "seed": seed, "first": ",".join(first or ()), "bandwidth": bandwidth}
     if from_backup or identity or any(options.values()):
         from dwd.base.instants import explain_parsed_time, normalize_restore_time
         from dwd.node.setup.from_backup import build_restore_request

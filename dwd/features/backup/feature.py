@@ -53,7 +53,15 @@ FEATURE = Feature(
             name="Restores",
             proto="restores",
             build="dwd.features.backup.api.restores:RestoresServicer",
-            access={"GetRestore": READ},
+            access={
+                "GetRestore": READ,
+                "ThrottleRestore": ADMIN,
+                "ProbeForRestore": NODES_ONLY,
+                "RestoreSlice": NODES_ONLY,
+            },
+            builds=dict.fromkeys(
+                ("ProbeForRestore", "RestoreSlice"), "dwd.features.backup.api.restore_peers:RestorePeerServicer"
+            ),
         ),
     ),
     jobs=(
@@ -85,6 +93,6 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.backup.pages:PAGES"),
         ALERT_RULES.add("dwd.features.backup.alerts:SECTIONS"),
     ),
-    audited_fields="add add_escrows backup cron escrows location recipients remove repo work",
-    audited_arguments="connect depth discard forget fresh hold overwrite prefix_map rpo target",
+    audited_fields="add add_escrows backup bandwidth cron escrows location recipients remove repo work",
+    audited_arguments="bandwidth connect depth discard first forget fresh hold overwrite prefix_map rpo target",
 )

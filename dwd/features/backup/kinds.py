@@ -38,6 +38,10 @@ KINDS = (
     ),
     Kind(
         name="restores",
-        records={PAUSED: Saved("paused record"), "restore.attempt": TEMPORARY, "restore.pending": TEMPORARY},
+        records={
+            PAUSED: Saved("paused record"),
+            **dict.fromkeys(("restore.attempt", "restore.pending"), TEMPORARY),
+            "restore.speed": HISTORY,
+        },
     ),
 )

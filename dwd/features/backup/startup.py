@@ -27,7 +27,7 @@ def start(context: FeatureContext) -> None:
     dr.meta.deletion_finalizers.append(partial(_retain_bucket_key, dr))
     dr.meta.deletion_checks.append(partial(require_restored, dr.objects))
     dr.objects.restores.port = LazyRestores(context)
-    context.get(JobRunner).is_unfit = partial(is_job_repo_unmounted, dr)
+    context.get(JobRunner).is_unfit = partial(_is_unfit_for_job, dr)
     if was_ordered := starts_from_backup(context):
         lazy.load_now("dwd.features.backup.wiring:bootstrap_workers")(context)  # a damaged file stops the start
 
@@ -80,6 +80,13 @@ class LazyRestores:
 async def _retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> None:
     if dr.meta.view.has_records("backup.track"):
         await (await lazy.load("dwd.features.backup.capture.deleted_buckets:retain_bucket_key"))(dr, row, deadline)
+
+
+async def _is_unfit_for_job(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
+    """Returns whether another node should run the job. An arbiter is too small for a restore."""
+    if kind == "backup.restore" and not (await lazy.load("dwd.features.backup.restore.peers:stores_data"))(dr, dr.node):
+        return True
+    return await is_job_repo_unmounted(dr, kind, arguments)
 
 
 async def is_job_repo_unmounted(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 from dwd.base.json_form import from_json
 from dwd.features.backup.api.peers import GrpcPeers
+from dwd.features.backup.api.restore_peers import GrpcRestorePeers, restore_sources
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.flush import flush_collected, force_flush_all
 from dwd.features.backup.capture.run_job import RunKind
@@ -25,7 +26,6 @@ from dwd.features.backup.restore.bootstrap import BootstrapSpec, BootstrapWorker
 from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
-from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.schedules import Scheduler
 from dwd.features.backup.take_over import TakeOverKind
 from dwd.features.context import FeatureContext, per_node
@@ -37,7 +37,9 @@ from dwd.runtime.worker import Worker
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     dr, sources = dr_context(context), instant_restores(context).sources
-    restore = RestoreKind(sources, partial(force_flush_all, dr), partial(flush_collected, dr))
+    restore = RestoreKind(
+        sources, partial(force_flush_all, dr), partial(flush_collected, dr), GrpcRestorePeers(context)
+    )
     run = RunKind(dr, GrpcPeers(context))
     return run, restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
 
@@ -88,5 +90,5 @@ def instant_restores(context: FeatureContext) -> InstantRestores:
     ended, so that it can close the backup that the restore used.
     """
     dr = dr_context(context)
-    dr.objects.restores.port = restores = InstantRestores(Sources(dr))
+    dr.objects.restores.port = restores = InstantRestores(restore_sources(context))
     return restores

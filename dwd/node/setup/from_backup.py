@@ -10,9 +10,9 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
-from dwd.base.json_form import to_json
+from dwd.base.json_form import from_json, to_json
 from dwd.base.user_files import read_keys
-from dwd.features.backup.core.saved_control import SavedRemote
+from dwd.features.backup.core.saved_control import SavedControl, SavedRemote
 from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.identities import Identity, read_identity
 from dwd.features.backup.repository.reader import Reader
@@ -20,6 +20,7 @@ from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.targets.locations import open_target, read_aws_config
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
 from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
+from dwd.features.backup.restore.planner import require_first_buckets
 from dwd.features.backup.restore.source import requested_view
 from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
 from dwd.meta.core.control.rows import KeySource, RemoteRow
@@ -53,7 +54,9 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
         earlier = EarlierStates(location=location, target=target, key=identity, scratch=scratch, clock=SystemClock())
         async with offer_earlier_state(earlier.advise):
             repository = await open_repository(target, identity, scratch=scratch)
-            await (await requested_view(Reader(repository), spec)).control()
+            control = await (await requested_view(Reader(repository), spec)).control()
+        if spec.first:
+            require_first_buckets(spec, from_json(SavedControl, control))
         return repository.key.secret
 
 

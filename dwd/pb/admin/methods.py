@@ -1049,6 +1049,10 @@ class AdminMethods(ABC):
         'Checks whether the responding node sees the same directory as the calling node. Errors: InvalidArgument.'
         return self._call('repositories', 'Repositories', 'ProbeDirectory', {'location': location, 'file': file}, changing=True)
 
+    def probe_for_restore(self, *, repo: str | None = None, backup: str | None = None) -> restores_pb2.ProbeForRestoreReply:
+        'Checks that the responding node can read a backup. Errors: those of the repository.'
+        return self._call('restores', 'Restores', 'ProbeForRestore', {'repo': repo, 'backup': backup}, changing=True)
+
     def prove_record(self, *, sequence: int | None = None) -> audit_pb2.RecordProof:
         'Returns the proof that a record is covered by a signed root.'
         return self._call('audit', 'Audit', 'ProveRecord', {'sequence': sequence}, changing=False)
@@ -1184,6 +1188,10 @@ class AdminMethods(ABC):
     def restore_object_version(self, *, bucket: str | None = None, key: str | None = None, version: str | None = None, seen_etag: str | None = None) -> browsing_pb2.ObjectVersion:
         'Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object has changed).\n\nseen_etag: If set, the call fails unless the object currently has this ETag. Empty requires that the object is deleted.'
         return self._call('browsing', 'Browsing', 'RestoreObjectVersion', {'bucket': bucket, 'key': key, 'version': version, 'seen_etag': seen_etag}, changing=True)
+
+    def restore_slice(self, *, order: bytes | None = None, bytes_per_second: int | None = None) -> restores_pb2.RestoreSliceReply:
+        "Begins or continues to write or verify a key range, for a restore job on the calling node. Errors: Conflict (the job's lease has ended), and those of the repository.\n\norder: The job's fencing token, its step and the key range, as JSON.\n\nbytes_per_second: This node's share of the limit. 0 means no limit."
+        return self._call('restores', 'Restores', 'RestoreSlice', {'order': order, 'bytes_per_second': bytes_per_second}, changing=True)
 
     def resume_upgrade(self) -> jobs_pb2.JobInfo:
         'Resumes a paused or stopped upgrade or rollback. Errors: NotFound, Conflict.'
@@ -1536,6 +1544,10 @@ class AdminMethods(ABC):
     def test_sink(self, *, name: str | None = None) -> siem_pb2.TestSinkReply:
         'Sends one test event from the responding node. A sink failure is reported in the response, not as an error. Errors: NotFound.'
         return self._call('siem', 'Siem', 'TestSink', {'name': name}, changing=True)
+
+    def throttle_restore(self, *, job: str | None = None, bandwidth: str | None = None) -> restores_pb2.ThrottleRestoreReply:
+        'Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a restore, or has ended).\n\nbandwidth: The limit for all nodes together, such as "50MiB". "0" means no limit.'
+        return self._call('restores', 'Restores', 'ThrottleRestore', {'job': job, 'bandwidth': bandwidth}, changing=True)
 
     def transfer_leadership(self, *, group: int | None = None, node: str | None = None) -> consensus_pb2.TransferLeadershipReply:
         'Transfers the leadership of a group. Returns when the new leader has taken over.\n\nnode: The ID or name of the new leader. Empty selects the most up-to-date voter.'

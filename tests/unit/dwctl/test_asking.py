@@ -79,7 +79,7 @@ ADD_OR_TUNE = """
     bucket create; bucket quota; bucket rules set; bucket rules unset; bucket set; cluster verify; context find;
     context forget; context login; context trust;
     context use; dev down; dev kill; dev pause; dev resume; dev run; dev start; dev stop; dev up; heal pace;
-    backup flush; backup policy set; backup run;
+    backup flush; backup policy set; backup run; backup throttle;
     compliance proposal dismiss; compliance totp confirm; compliance totp enroll;
     compliance break-glass close; compliance break-glass open; compliance break-glass review; compliance grant add;
     compliance grant revoke; compliance key assign; compliance sign-in; compliance test;

@@ -24,6 +24,7 @@ app.command(epilog="Example: dwctl backup run nightly")(policy.run)
 app.command(epilog="Example: dwctl backup flush nightly")(policy.flush)
 app.command(epilog="Example: dwctl backup status --check")(policy.status)
 app.command(epilog="Example: dwctl backup proof j142 --json")(restore.proof)
+app.command(epilog="Example: dwctl backup throttle j142 50MiB")(restore.throttle)
 app.command("take-over", epilog="Example: dwctl backup take-over origin --dry-run")(restore.take_over)
 BackupArgument = Annotated[str, typer.Argument(help="The backup, such as b17.")]
 

@@ -13,6 +13,7 @@ import typer
 from dwctl.jobs import DryRunFlag, ForceFirstJobFlags, JobOptions, WaitFlag, run_job
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
+from dwd.base.units import format_bytes
 
 KIND = "backup.restore"
 EXAMPLE = "Example: dwctl restore vault --bucket photos --to-bucket photos-before --at 2026-11-30T21:40:05Z"
@@ -21,6 +22,10 @@ AtOption = Annotated[
 ]
 BackupOption = Annotated[str, typer.Option(help="Restore this backup, such as b17, instead of a point in time.")]
 SampleOption = Annotated[str, typer.Option(help="With --drill: restore only a sample, such as 50GiB or 1%.")]
+FirstOption = Annotated[
+    list[str] | None, typer.Option(metavar="BUCKET", help="Restore this bucket before the others; repeat for more.")
+]
+BandwidthOption = Annotated[str, typer.Option(help="Bytes per second of all nodes together, such as 50MiB.")]
 SeedOption = Annotated[str, typer.Option(help="Determines the keys of the sample.")]
 
 
@@ -58,6 +63,8 @@ def restore(
     ] = False,
     sample: SampleOption = "",
     seed: SeedOption = "",
+    first: FirstOption = None,
+    bandwidth: BandwidthOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
@@ -73,6 +80,7 @@ def restore(
         "seed": seed,
     }
     texts |= {"bucket": bucket, "prefix": prefix, "to_bucket": to_bucket, "prefix_map": prefix_map}
+    texts |= {"first": ",".join(first or ()), "bandwidth": bandwidth}
     flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
     flags |= {"drill": drill}
     arguments = {name: text for name, text in texts.items() if text} | {name: "true" for name in flags if flags[name]}
@@ -84,6 +92,19 @@ def restore(
         JobOptions(dry_run=dry_run, yes=yes, wait=wait),
         more=lambda job: {"restore": fetch_restore_record(client, job)},
     )
+
+
+def throttle(
+    client: Client,
+    sink: Output,
+    job: Annotated[str, typer.Argument(help="The restore job, such as j142.")],
+    bandwidth: Annotated[str, typer.Argument(help="Bytes per second, such as 50MiB; 0 means unlimited.")],
+) -> None:
+    """Change the bandwidth limit of a running restore. It applies to all nodes together."""
+    request = client.restores_pb.ThrottleRestoreRequest(job=job, bandwidth=bandwidth)
+    reply = client.change(client.restores.ThrottleRestore, request)
+    limit = f"is limited to {format_bytes(reply.bytes_per_second)}/s" if reply.bytes_per_second else "has no limit"
+    sink.print_result(as_document(reply), f"restore {reply.job} {limit}")
 
 
 def take_over(

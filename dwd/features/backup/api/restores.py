@@ -9,7 +9,8 @@ import grpc
 
 from dwd.base.ids import job_name, parse_job_name, stamp_ms
 from dwd.features.backup.context import dr_context
-from dwd.features.backup.restore.core.spec import format_stamp_time
+from dwd.features.backup.restore.attempts import set_bandwidth
+from dwd.features.backup.restore.core.spec import format_stamp_time, parse_bandwidth
 from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
@@ -21,6 +22,11 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class RestoresServicer(restores_pb2_grpc.RestoresServicer):
     def __init__(self, context: FeatureContext) -> None:
         self._dr = dr_context(context)
+
+    async def ThrottleRestore(self, request: pb.ThrottleRestoreRequest, context: Context) -> pb.ThrottleRestoreReply:
+        job, rate = parse_job_name(request.job), parse_bandwidth(request.bandwidth)
+        await set_bandwidth(self._dr, job, rate)
+        return pb.ThrottleRestoreReply(job=job_name(job), bytes_per_second=rate)
 
     async def GetRestore(self, request: pb.GetRestoreRequest, context: Context) -> pb.RestoreInfo:
         record = await read_restore_record(self._dr, parse_job_name(request.job))

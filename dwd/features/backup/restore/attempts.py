@@ -14,14 +14,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base import gates
-from dwd.base.errors import SafetyRefused
+from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, parse_spec
 from dwd.features.backup.restore.core.spec import KIND as JOB_KIND
-from dwd.features.backup.restore.history import Earlier, restorations
+from dwd.features.backup.restore.history import Earlier, read_restore_record, restorations
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.restore.commands import CloseVigil, InspectVersions, OpenVigil
@@ -37,6 +39,15 @@ SETTLE_MS = 60_000
 RESTORES_MAX = 8
 DELETIONS_MAX = 100_000
 """The maximum number of client deletions that a shard tracks for an unfinished restore with no running job."""
+_IRRELEVANT_TO_POSITION = frozenset({"accounts", "bandwidth", "connect", "fresh", "instant"})
+
+
+@frozen
+class Written:
+    """How far an attempt has written: all versions up to `after` in its order, which have `done` bytes."""
+
+    after: VersionName
+    done: int
 
 
 @frozen
@@ -51,6 +62,9 @@ class Attempt:
     """Whether the job has ended and its own tracker has been deleted from the shards."""
     untracked: str = ""
     """Why client deletions are no longer tracked, or an empty string while they are."""
+    written: Written | None = None
+    bytes_per_second: int | None = None
+    """The bandwidth limit, if it was changed after the job was started."""
 
 
 def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
@@ -106,6 +120,50 @@ async def find_earlier_attempts(dr: DrContext, spec: RestoreSpec, *, before: Job
             settled = max(earlier.settled, record.value.recovered)
             earlier = replace(earlier, settled=settled, accounts=earlier.accounts or attempt_spec.accounts)
     return earlier
+
+
+async def save_written(dr: DrContext, fence: Fence, written: Written) -> None:
+    """Records how far the fence's job has written, if its attempt has a record."""
+    if (known := await _attempts(dr).find(name := zero_padded_name(fence.job))) is not None:
+        await _attempts(dr).update(name, lambda old: replace(old or known.value, written=written), fence=fence)
+
+
+async def find_written(dr: DrContext, job: JobId) -> Written | None:
+    """Returns how far an earlier attempt has come that wrote the same versions as this job, in the same order."""
+    record, own = await read_restore_record(dr, job), await _attempts(dr).find(zero_padded_name(job))
+    for name in map(zero_padded_name, reversed(record.earlier.jobs)):
+        attempt, earlier = await _attempts(dr).find(name), await restorations(dr).find(name)
+        if own and attempt and earlier and attempt.value.written:
+            is_same_state = (earlier.value.backup, earlier.value.recovered) == (record.backup, record.recovered)
+            differing = {name for name, _ in attempt.value.arguments.items() ^ own.value.arguments.items()}
+            return attempt.value.written if is_same_state and differing <= _IRRELEVANT_TO_POSITION else None
+    return None
+
+
+async def set_bandwidth(dr: DrContext, job: JobId, bytes_per_second: int) -> None:
+    """Changes the limit of a restore that has not ended. Raises NotFound or Conflict."""
+    row = await dr.jobs.get(job, deadline=dr.deadline())
+    if row.kind != JOB_KIND or row.is_finished:
+        what = "has ended" if row.kind == JOB_KIND else "is not a restore"
+        raise Conflict("restore.not_running", f"job {job_name(job)} {what}", hint="see `dwctl job list`")
+    require_pacing(dr, "limiting the bandwidth of a restore")
+    if (known := await _attempts(dr).find(name := zero_padded_name(job))) is None:
+        raise Conflict("restore.not_running", f"job {job_name(job)} has not begun", hint="try again in a moment")
+    await _attempts(dr).update(name, lambda old: replace(old or known.value, bytes_per_second=bytes_per_second))
+
+
+def get_bandwidth(dr: DrContext, job: JobId, spec: RestoreSpec) -> int:
+    """Returns a restore's limit in bytes per second, or 0, from this node's copy of the cluster state."""
+    for record in _attempts(dr).read_local(dr.meta.view, zero_padded_name(job)):
+        if record.value.bytes_per_second is not None:
+            return record.value.bytes_per_second
+    return spec.bytes_per_second
+
+
+def require_pacing(dr: DrContext, what: str) -> None:
+    """Raises Conflict until an upgrade is finalized. Earlier releases know neither a limit nor an order."""
+    if dr.meta.version(CONTROL_GROUP) < gates.RESTORE_PACING:
+        raise version_needed_error(what, gates.RESTORE_PACING)
 
 
 def list_open_restores(dr: DrContext) -> list[Attempt]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
@@ -17,6 +18,7 @@ from dwd.base.errors import (
     VersionRefused,
 )
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
+from dwd.base.json_form import from_json
 from dwd.base.units import counted, format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
@@ -27,10 +29,14 @@ from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import attempts, destination, history, records
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
+from dwd.features.backup.restore.duration import describe_duration
 from dwd.features.backup.restore.history import Restoration
-from dwd.features.backup.restore.item_step import process_items
+from dwd.features.backup.restore.item_loop import Tally
+from dwd.features.backup.restore.item_step import process_items, save_position
+from dwd.features.backup.restore.peers import RestorePeers
 from dwd.features.backup.restore.planner import (
     BEGIN,
+    OBJECTS,
     SETTINGS,
     plan_restore,
     require_samples,
@@ -65,13 +71,15 @@ class RestoreKind:
         sources: Sources,
         flush: Callable[[str, Stamp], Awaitable[None]],
         flush_collected: Callable[[str], Awaitable[None]] | None = None,
+        peers: RestorePeers | None = None,
     ) -> None:
         """Creates the job kind.
 
         `flush` takes a repository and a timestamp. It waits a limited time for this cluster's continuous backups to
         that repository to reach the timestamp. `flush_collected` archives the changes that wait for an interval.
+        Without `peers`, no other node takes part.
         """
-        self._flush_collected = flush_collected
+        self._flush_collected, self._peers = flush_collected, peers
         self._sources, self._dr, self._flush = sources, sources.dr, flush
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
@@ -79,6 +87,8 @@ class RestoreKind:
         spec, view = parse_spec(arguments), None
         if spec.sample:
             require_samples(self._dr)
+        if arguments.keys() & {"bandwidth", "first"}:
+            attempts.require_pacing(self._dr, "a restore with --bandwidth or --first")
         try:
             async with offer_earlier_repo(self._dr, spec.repo):
                 view = await self._open_view(spec)
@@ -119,7 +129,8 @@ class RestoreKind:
 
     async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
         earlier = await attempts.find_earlier_attempts(self._dr, spec)
-        plan = await plan_restore(Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier))
+        source = Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier)
+        plan = await plan_restore(source, partial(describe_duration, source, self._peers))
         return replace(plan, estimates=(*plan.estimates, *await self._find_losses(spec)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
@@ -142,7 +153,7 @@ class RestoreKind:
             return
         try:
             async with offer_earlier_repo(self._dr, source.spec.repo):
-                await process_items(job, source, self._sources.budget)
+                await process_items(job, source, self._sources.budget, self._peers)
         except StorageFailed as error:
             if error.retryable or "file" not in error.fields or source.spec.drill:
                 raise
@@ -207,6 +218,8 @@ class RestoreKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Stops tracking client changes for this job. The shared deletion tracker stays open for a retry."""
         self._sources.forget(job.id)
+        if job.step_name == OBJECTS and job.cursor:
+            await save_position(self._dr, job, from_json(Tally, job.cursor))
         for group in attempts.shards_of(self._dr, parse_spec(job.arguments)):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()

@@ -10,31 +10,34 @@ audit events of an object listing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base import gates
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
+from dwd.base.estimates import Work
 from dwd.base.ids import CONTROL_GROUP, Stamp, job_name
-from dwd.base.units import counted, format_bytes, format_duration
+from dwd.base.limits import BLOCK_BYTES
+from dwd.base.units import MIB, counted, format_bytes, join_first_few
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedBlock, Scope
-from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket, look_alike
+from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket, look_alike, split_by_size
+from dwd.features.backup.restore.core.projection import Step
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
-from dwd.features.backup.restore.version_writer import BLOCKS_AT_ONCE
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.view import ControlView
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.consistency import wrong_region_error
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.encryption import EncryptionMode
-from dwd.runtime.concurrency import for_each_concurrent
 
 STEPS = BEGIN, SETTINGS, OBJECTS, PROVE = ("choose the instant", "restore settings", "restore objects", "read back")
 SURVEY_SECONDS = 15.0
@@ -42,6 +45,8 @@ SURVEY_VERSIONS = 500
 """How many versions a plan checks if the manifest has its totals, and the restore can meet no existing object."""
 SAMPLES_VERSION = gates.RESTORE_SAMPLES
 SAMPLE_BLOCKS = 4
+TEST_BYTES_MIN, TEST_BYTES_MAX = 1 * MIB, SAMPLE_BLOCKS * BLOCK_BYTES
+"""The size of the read with which a plan tests the repository. A smaller read shows only its latency."""
 NOTES_MAX = 40
 
 
@@ -74,12 +79,17 @@ class _Survey:
     sample: list[SavedBlock] = field(default_factory=list)
 
 
-async def plan_restore(source: Source) -> JobPlan:
+DescribeDuration = Callable[[Mapping[Step, Work], float], Awaitable[Sequence[str]]]
+"""Takes the work of each step and the bytes per second of a test read, or 0. Returns lines for a plan."""
+
+
+async def plan_restore(source: Source, describe_duration: DescribeDuration | None = None) -> JobPlan:
     """Plans a restore without side effects. Raises InvalidArgument, NotFound, SafetyRefused, and read errors."""
     spec, view, settings = source.spec, source.view, Settings(source)
     if spec.target.bucket != spec.scope.bucket and source.dr.meta.view.bucket(spec.target.bucket) is None:
         NEW_BUCKET_NAME.check(spec.target.bucket)
     control = await source.control()
+    require_first_buckets(spec, control)
     for saved in control.buckets:
         require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
     new_buckets = sum(isinstance(command, CreateBucket) for command in settings.plan_commands(control))
@@ -89,6 +99,7 @@ async def plan_restore(source: Source) -> JobPlan:
     if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
         message = f"nothing to restore in {_format_scope(spec.scope)} as of {format_stamp_time(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
+    work = await _extrapolate_work(source, survey)
     estimates = (
         (
             f"state as of {format_stamp_time(view.stamp)}, "
@@ -97,7 +108,7 @@ async def plan_restore(source: Source) -> JobPlan:
         f"buckets to create: {new_buckets:,}",
         *_describe_coverage(survey),
         *_describe_survey(spec, survey),
-        *await _estimate_duration(source, survey),
+        *(await _estimate_duration(source, survey, work, describe_duration) if describe_duration else ()),
         *truncate_notes(settings.notes),
     )
     warnings: tuple[str, ...] = (
@@ -108,9 +119,7 @@ async def plan_restore(source: Source) -> JobPlan:
     if source.earlier.jobs:
         again = f"this resumes {job_name(source.earlier.jobs[0])}: client changes and deletions since then are kept"
         warnings = (*warnings, f"{again}, unless you pass --fresh")
-    total = survey.size if survey.whole else view.manifest.object_bytes
-    if spec.sample and not survey.whole:
-        total = int(total * spec.sample.share_of(total))
+    total = round(work[Step.READ_BACK].bytes)
     lines = tuple(_describe_restore(spec))
     return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
 
@@ -124,6 +133,14 @@ def require_restorable(view: ControlView, bucket: str) -> None:
         )
     if (federation := view.federation()) and not (settings := view.replication(bucket)).is_full_replica(federation.own):
         raise wrong_region_error(federation, settings, bucket)
+
+
+def require_first_buckets(spec: RestoreSpec, control: SavedControl) -> None:
+    """Raises NotFound unless the backup has the buckets that are to be restored first."""
+    saved = {bucket.name for bucket in control.buckets}
+    if lacking := [name for name in spec.first if name not in saved]:
+        hint = f"pass --first with some of its buckets: {join_first_few(sorted(saved)) or 'it has none'}"
+        raise NotFound("restore.not_in_backup", f"bucket {lacking[0][:80]!r} is not in the backup", hint=hint)
 
 
 def require_samples(dr: DrContext) -> None:
@@ -185,7 +202,7 @@ async def _survey_backup(source: Source, *, from_manifest: bool) -> _Survey:
         for item in items:
             survey.missing_bytes += item.content.size
             survey.fetched_bytes += sum(block.length for block in item.saved.blocks)
-            survey.sample += item.saved.blocks[: SAMPLE_BLOCKS - len(survey.sample)]
+            survey.sample += item.saved.blocks[: PLACEMENTS_MAX - len(survey.sample)]
     return survey
 
 
@@ -216,38 +233,48 @@ async def _select_items_to_write(source: Source, row: BucketRow, items: Sequence
     return written
 
 
-async def _estimate_duration(source: Source, survey: _Survey) -> tuple[str, ...]:
-    """Reads a few blocks, and estimates the total duration from their rate."""
-    if not survey.sample:
+async def _extrapolate_work(source: Source, survey: _Survey) -> dict[Step, Work]:
+    """Returns the work of each step. The versions that the survey has not reached count like those that it has."""
+    seen, missing = (
+        Work(objects=survey.versions, bytes=survey.size),
+        Work(objects=survey.missing, bytes=survey.missing_bytes),
+    )
+    if survey.whole:
+        return {Step.WRITE: missing, Step.READ_BACK: seen}
+    totals, sample = await source.view.estimate_totals(source.spec.scope), source.spec.sample
+    share = sample.share_of(int(totals.bytes)) if sample else 1.0
+    objects, size = max(0, share * totals.objects - seen.objects), max(0, share * totals.bytes - seen.bytes)
+    unwritten = survey.missing / survey.versions if survey.versions else 1.0
+    return {
+        Step.WRITE: missing + Work(objects=unwritten * objects, bytes=unwritten * size),
+        Step.READ_BACK: seen + Work(objects=objects, bytes=size),
+    }
+
+
+async def _estimate_duration(
+    source: Source, survey: _Survey, work: Mapping[Step, Work], describe: DescribeDuration
+) -> tuple[str, ...]:
+    """Reads a few blocks to learn the repository's speed, and describes how long the work takes."""
+    if not work[Step.READ_BACK].objects:
         return ()
-
-    async def read(block: SavedBlock) -> None:
-        await source.view.read_block(block)
-
-    clock = source.dr.clock
     try:
         async with asyncio.timeout(SURVEY_SECONDS):
-            await read(survey.sample[0])  # the first read also finds out where blocks lie
-            began = clock.monotonic()
-            await for_each_concurrent(survey.sample, read, at_once=BLOCKS_AT_ONCE)
+            rate = await _measure_reading(source, survey.sample) if survey.sample else 0.0
     except TimeoutError:
-        return (
-            (
-                f"no time estimate: could not read {counted(len(survey.sample), 'block')} from the repository in "
-                f"{SURVEY_SECONDS:.0f} s"
-            ),
-        )
+        return (f"no time estimate: could not read a few blocks from the repository in {SURVEY_SECONDS:.0f} s",)
     except Corrupt as error:  # a new cluster has nobody to hear a refusal, so the job has to report the damage
-        return (f"the repository is damaged; the restore will fail if it needs this file: {error.message}",)
-    rate = sum(block.length for block in survey.sample) / max(clock.monotonic() - began, 1e-6)
-    taking = format_duration(max(1.0, survey.fetched_bytes / rate))
-    fetched = format_bytes(survey.fetched_bytes)
-    return (
-        (
-            f"reading {fetched} of blocks takes {taking} at the measured {format_bytes(int(rate))}/s, plus the time "
-            "to write them"
-        ),
-    )
+        damage = f"the repository is damaged; the restore will fail if it needs this file: {error.message}"
+        return (damage, *await describe(work, 0.0))
+    return tuple(await describe(work, rate))
+
+
+async def _measure_reading(source: Source, blocks: Sequence[SavedBlock]) -> float:
+    """Returns the bytes per second of one read like those of a restore, or 0 if there is too little to tell."""
+    await source.view.read_block(blocks[0])  # the first read also finds out where blocks lie
+    blocks = split_by_size(blocks, lambda block: block.length, bytes_max=TEST_BYTES_MAX, count_max=len(blocks))[0]
+    began, size = source.dr.clock.monotonic(), sum(block.length for block in blocks)
+    await source.view.read_blocks(blocks)
+    return size / max(source.dr.clock.monotonic() - began, 1e-6) if size >= TEST_BYTES_MIN else 0.0
 
 
 def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
@@ -255,6 +282,10 @@ def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
     yield f"restore {_format_scope(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
     if spec.sample:
         yield "ONLY A SAMPLE of the keys is restored"
+    if spec.first:
+        yield f"these buckets are restored first, in this order: {', '.join(spec.first)}"
+    if spec.bytes_per_second:
+        yield f"all nodes together write, and then read back, at most {format_bytes(spec.bytes_per_second)}/s"
     if spec.overwrite:
         yield "restored objects replace existing ones; versioned buckets keep the existing ones as older versions"
     else:

@@ -10,12 +10,15 @@ from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
-from dwd.base.units import counted
+from dwd.base.json_form import from_json
+from dwd.base.units import counted, join_first_few
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.control_kinds import PAUSED, PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import list_open_restores
+from dwd.features.backup.restore.core.order import list_passed_buckets
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
+from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
@@ -108,7 +111,12 @@ def _list_running(dr: DrContext) -> list[JobRow]:
 
 
 def _describe_progress(row: JobRow) -> str:
-    return f"{job_name(row.job)} is {row.state.name.lower()} at step '{row.step_name}'"
+    text = f"{job_name(row.job)} is {row.state.name.lower()} at step '{row.step_name}'"
+    if row.step_name == OBJECTS and row.cursor:
+        first = parse_spec({argument.name: argument.value for argument in row.arguments}).first
+        if written := list_passed_buckets(first, from_json(Tally, row.cursor).after):
+            text += f" (done with {join_first_few(written)})"
+    return text
 
 
 def _restores_all_buckets(spec: RestoreSpec) -> bool:

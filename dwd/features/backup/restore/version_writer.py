@@ -69,7 +69,7 @@ Due = tuple[Item, int]
 class BlockBudget(Protocol):
     """Admits the blocks that a restore copies or reads back. `ByteBudget` implements it."""
 
-    def hold(self, size: int, *, deadline: float, line: Hashable = None) -> AbstractAsyncContextManager[None, None]: ...
+    def hold(self, size: int, *, deadline: float, line: Hashable = None) -> AbstractAsyncContextManager[None]: ...
 
 
 class VersionWriter:

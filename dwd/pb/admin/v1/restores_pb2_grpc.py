@@ -39,6 +39,21 @@ class RestoresStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.FromString,
                 _registered_method=True)
+        self.ThrottleRestore = channel.unary_unary(
+                '/dwd.admin.v1.Restores/ThrottleRestore',
+                request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreReply.FromString,
+                _registered_method=True)
+        self.ProbeForRestore = channel.unary_unary(
+                '/dwd.admin.v1.Restores/ProbeForRestore',
+                request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreReply.FromString,
+                _registered_method=True)
+        self.RestoreSlice = channel.unary_unary(
+                '/dwd.admin.v1.Restores/RestoreSlice',
+                request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceReply.FromString,
+                _registered_method=True)
 
 
 class RestoresServicer:
@@ -51,6 +66,29 @@ class RestoresServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ThrottleRestore(self, request, context):
+        """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
+        restore, or has ended).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ProbeForRestore(self, request, context):
+        """Checks that the responding node can read a backup. Errors: those of the repository.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestoreSlice(self, request, context):
+        """Begins or continues to write or verify a key range, for a restore job on the calling node. Errors: Conflict (the
+        job's lease has ended), and those of the repository.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RestoresServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -58,6 +96,21 @@ def add_RestoresServicer_to_server(servicer, server):
                     servicer.GetRestore,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.SerializeToString,
+            ),
+            'ThrottleRestore': grpc.unary_unary_rpc_method_handler(
+                    servicer.ThrottleRestore,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreReply.SerializeToString,
+            ),
+            'ProbeForRestore': grpc.unary_unary_rpc_method_handler(
+                    servicer.ProbeForRestore,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreReply.SerializeToString,
+            ),
+            'RestoreSlice': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestoreSlice,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -87,6 +140,87 @@ class Restores:
             '/dwd.admin.v1.Restores/GetRestore',
             dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ThrottleRestore(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Restores/ThrottleRestore',
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ProbeForRestore(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Restores/ProbeForRestore',
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ProbeForRestoreReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestoreSlice(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Restores/RestoreSlice',
+            dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreSliceReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -33,12 +33,32 @@ class RestoresStub:
     def __new__(cls, channel: _aio.Channel) -> RestoresAsyncStub: ...
     GetRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.GetRestoreRequest, _restores_pb2.RestoreInfo]
     """Returns the recovery point of a restore, and its verification result after it has finished."""
+    ThrottleRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]
+    """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
+    restore, or has ended).
+    """
+    ProbeForRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ProbeForRestoreRequest, _restores_pb2.ProbeForRestoreReply]
+    """Checks that the responding node can read a backup. Errors: those of the repository."""
+    RestoreSlice: _grpc.UnaryUnaryMultiCallable[_restores_pb2.RestoreSliceRequest, _restores_pb2.RestoreSliceReply]
+    """Begins or continues to write or verify a key range, for a restore job on the calling node. Errors: Conflict (the
+    job's lease has ended), and those of the repository.
+    """
 
 @_typing.type_check_only
 class RestoresAsyncStub(RestoresStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.GetRestoreRequest, _restores_pb2.RestoreInfo]  # type: ignore[assignment]
     """Returns the recovery point of a restore, and its verification result after it has finished."""
+    ThrottleRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]  # type: ignore[assignment]
+    """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
+    restore, or has ended).
+    """
+    ProbeForRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.ProbeForRestoreRequest, _restores_pb2.ProbeForRestoreReply]  # type: ignore[assignment]
+    """Checks that the responding node can read a backup. Errors: those of the repository."""
+    RestoreSlice: _aio.UnaryUnaryMultiCallable[_restores_pb2.RestoreSliceRequest, _restores_pb2.RestoreSliceReply]  # type: ignore[assignment]
+    """Begins or continues to write or verify a key range, for a restore job on the calling node. Errors: Conflict (the
+    job's lease has ended), and those of the repository.
+    """
 
 class RestoresServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -48,5 +68,33 @@ class RestoresServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_restores_pb2.RestoreInfo, _abc.Awaitable[_restores_pb2.RestoreInfo]]:
         """Returns the recovery point of a restore, and its verification result after it has finished."""
+
+    @_abc_1.abstractmethod
+    def ThrottleRestore(
+        self,
+        request: _restores_pb2.ThrottleRestoreRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restores_pb2.ThrottleRestoreReply, _abc.Awaitable[_restores_pb2.ThrottleRestoreReply]]:
+        """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
+        restore, or has ended).
+        """
+
+    @_abc_1.abstractmethod
+    def ProbeForRestore(
+        self,
+        request: _restores_pb2.ProbeForRestoreRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restores_pb2.ProbeForRestoreReply, _abc.Awaitable[_restores_pb2.ProbeForRestoreReply]]:
+        """Checks that the responding node can read a backup. Errors: those of the repository."""
+
+    @_abc_1.abstractmethod
+    def RestoreSlice(
+        self,
+        request: _restores_pb2.RestoreSliceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restores_pb2.RestoreSliceReply, _abc.Awaitable[_restores_pb2.RestoreSliceReply]]:
+        """Begins or continues to write or verify a key range, for a restore job on the calling node. Errors: Conflict (the
+        job's lease has ended), and those of the repository.
+        """
 
 def add_RestoresServicer_to_server(servicer: RestoresServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

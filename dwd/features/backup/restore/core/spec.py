@@ -9,6 +9,7 @@ from enum import StrEnum
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.quantities import parse_rate
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.restore.core.sample import SampleSize, check_seed, parse_sample
@@ -18,6 +19,8 @@ KIND = "backup.restore"
 ATTEMPT_KIND = "restore.attempt"
 _FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
 _TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions", "sample", "seed")
+_PACING = ("bandwidth", "first")
+FIRST_BUCKETS_MAX = 100
 _TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -63,10 +66,19 @@ class RestoreSpec:
     sample: SampleSize | None = None
     """If set, a drill restores only this much of the backup. `seed` determines which keys."""
     seed: str = ""
+    first: tuple[str, ...] = ()
+    """The buckets to restore before all others, in this order."""
+    bytes_per_second: int = 0
+    """The limit with which the restore starts, for all nodes together. 0 means no limit."""
 
     @property
     def restores_latest(self) -> bool:
         return self.at is None and not self.backup
+
+    @property
+    def reads_all_names(self) -> bool:
+        """Whether the restore goes through all names in its scope, so that nodes can divide its work by names."""
+        return not self.sample and self.versions is not VersionChoice.NONE
 
     def is_same_restore(self, other: RestoreSpec) -> bool:
         """Returns whether both restore the same state to the same destination."""
@@ -88,9 +100,9 @@ class RestoreSpec:
 
 def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
     """Parses a job's arguments. Raises InvalidArgument."""
-    if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS}):
+    if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS, *_PACING}):
         raise _invalid_argument(f"unknown restore argument {unknown[0][:40]!r}")
-    values = dict.fromkeys((*_FLAGS, *_TEXTS), "") | dict(arguments)
+    values = dict.fromkeys((*_FLAGS, *_TEXTS, *_PACING), "") | dict(arguments)
     if not values["repo"]:
         raise _invalid_argument("a restore requires a repository")
     if values["backup"] and values["at"]:
@@ -112,10 +124,19 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
         **{name: _TRUTHS[values[name].lower()] for name in _FLAGS},
         sample=parse_sample(values["sample"]),
         seed=values["seed"],
+        first=_parse_first_buckets(values),
+        bytes_per_second=parse_bandwidth(values["bandwidth"] or "0"),
     )
     if spec.sample and (not spec.drill or scope.bucket or spec.overwrite or spec.versions is not VersionChoice.ALL):
         raise _invalid_argument("a sample requires --drill, all buckets and all versions, and excludes --overwrite")
     return spec
+
+
+def parse_bandwidth(text: str) -> int:
+    """Parses a limit such as 50MiB into bytes per second. Raises InvalidArgument."""
+    if (rate := parse_rate(text)) >= 1 << 63:
+        raise _invalid_argument(f"the bandwidth {text[:40]!r} is too large; 0 means no limit")
+    return rate
 
 
 def parse_at(text: str) -> Stamp | None:
@@ -138,6 +159,17 @@ def parse_at(text: str) -> Stamp | None:
 def format_stamp_time(stamp: Stamp) -> str:
     """Formats a stamp as a time that `parse_at` accepts."""
     return format_instant(stamp_ms(stamp))
+
+
+def _parse_first_buckets(values: Mapping[str, str]) -> tuple[str, ...]:
+    if not values["first"]:
+        return ()
+    names = tuple(dict.fromkeys(name.strip() for name in values["first"].split(",")))
+    if "" in names or len(names) > FIRST_BUCKETS_MAX:
+        raise _invalid_argument(f"--first takes 1 to {FIRST_BUCKETS_MAX} bucket names, separated by commas")
+    if values["bucket"] or values["sample"] or values["versions"] == VersionChoice.NONE:
+        raise _invalid_argument("--first orders the objects of all buckets, so omit --bucket, --sample or --versions")
+    return names
 
 
 def _parse_scopes(values: Mapping[str, str]) -> tuple[Scope, Scope]:
