@@ -325,6 +325,8 @@ def _format_report(document: Mapping[str, Any]) -> Iterator[str]:
             objective = _format_seconds(figure["objective_seconds"])
             projected = ", projected" if figure.get("projected") else ""
             yield f"{name:>9}  {_format_seconds(figure['seconds'])}{projected} (objective {objective}){basis}"
+    if whole := document.get("whole_store"):
+        yield f"{'store':>9}  {_format_seconds(whole['seconds'])}, projected: {whole['basis']}"
     yield from (f"{'why':>9}  {text}" for text in document["failures"])
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.blocks.store import ErasureBlockStore
+from dwd.features.backup.api.restore_peers import GrpcRestorePeers
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.drills.canaries import Canaries
@@ -24,7 +25,7 @@ from dwd.runtime.worker import Worker
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     dr, failover, survey = dr_context(context), context.regions.failover, context.survival.assessor.survey
     scratch: dict[str, Scenario] = {
-        **dict.fromkeys(("full-restore", "point-in-time", "key-loss"), Restore(dr)),
+        **dict.fromkeys(("full-restore", "point-in-time", "key-loss"), Restore(dr, GrpcRestorePeers(context))),
         "region-failover": CutRegion(),
         "node-loss": KilledNode(),
         "corruption": Corruption(),

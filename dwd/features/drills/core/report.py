@@ -73,6 +73,14 @@ class Sample:
 
 
 @frozen
+class StoreProjection:
+    """The projected time to restore the whole store on the cluster's nodes. `basis` says what it rests on."""
+
+    seconds: float
+    basis: str
+
+
+@frozen
 class Event:
     unix_ms: int
     text: str
@@ -127,6 +135,8 @@ class Report:
     trend: tuple[Point, ...] = ()
     sample: Sample | None = None
     """Set if the drill restored only a sample of the backup."""
+    whole_store: StoreProjection | None = None
+    """Set if the drill restored and verified a backup or a sample. It has no objective."""
 
     @property
     def verdict(self) -> str:

@@ -20,7 +20,7 @@ def lay_out_drill_report(report: Report, signer: str) -> Sheet:
             "Results",
             (8, 15, 15, 10, 52),
             ("", "measured", "objective", "", "method"),
-            [_format_figure(*named_figure) for named_figure in report.figures()],
+            [*(_format_figure(*named_figure) for named_figure in report.figures()), *_format_whole_store(report)],
         ),
         Section("Approved scope", (100,), (), [(text,) for text in report.scope]),
         Section(
@@ -87,6 +87,11 @@ def _format_figure(name: str, figure: Figure) -> tuple[str, ...]:
         verdict,
         figure.basis,
     )
+
+
+def _format_whole_store(report: Report) -> list[tuple[str, ...]]:
+    whole = report.whole_store
+    return [("Store", f"{format_recovery_time(whole.seconds)}, projected", "", "", whole.basis)] if whole else []
 
 
 def render_signed_report(report: Report, form: str, key: Ed25519PrivateKey) -> bytes:

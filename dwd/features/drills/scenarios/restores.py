@@ -13,6 +13,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.repository.identities import Identity, parse_identity
 from dwd.features.backup.restore.core.spec import parse_at
+from dwd.features.backup.restore.peers import RestorePeers
 from dwd.features.backup.restore.planner import require_samples
 from dwd.features.drills import canaries
 from dwd.features.drills.core.ring import SLOTS, verify_canary_ring
@@ -21,6 +22,7 @@ from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
 from dwd.features.drills.escrow import receive_identity
 from dwd.features.drills.scenarios.probes import Probes, create_test_bucket, fetch
 from dwd.features.drills.scenarios.sources import POINT_IN_TIME, plan_restore_source, restore_into
+from dwd.features.drills.scenarios.whole_store import project_whole_store
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
 from dwd.objects.s3client.ports import RemoteBucket
@@ -31,8 +33,8 @@ KEY_LOSS = "key-loss"
 class Restore:
     """The scenario that restores a backup into a scratch node."""
 
-    def __init__(self, dr: DrContext) -> None:
-        self._dr = dr
+    def __init__(self, dr: DrContext, peers: RestorePeers | None = None) -> None:
+        self._dr, self._peers = dr, peers
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         """Chooses the repository to restore from, and returns the drill's plan."""
@@ -67,6 +69,8 @@ class Restore:
         await probes.write(bucket)
         await probes.verify_objects(bucket, "the restored cluster accepts writes")
         drill.record_rto("from the start until a new node was restored and verified, and accepted a write")
+        if drill.report.rto.seconds is not None:
+            await project_whole_store(drill, self._peers, source.manifest, scratch.document["restore"])
         await drill.note("the restored cluster served S3 reads and a write")
 
     async def _receive_escrow_identity(self, drill: DrillRun) -> Identity:
