@@ -9,7 +9,7 @@ without a refusal if a remote gets another address, a repository is attached, or
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 
@@ -136,7 +136,7 @@ class _GuardedTarget(PrefixView):
         whole: RemoteBucket,
         reservations: Sequence[Reservation],
         refresh: Callable[[], Awaitable[Sequence[Reservation]]],
-        sources: dict[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]],
+        sources: Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]],
     ) -> None:
         super().__init__(whole, "")
         self._reservations, self._refresh, self._sources = reservations, refresh, sources
