@@ -116,6 +116,9 @@ class LazyJobKind:
         self.name = spec.name
         self._kind: Callable[[], Awaitable[JobKind]] = partial(_build_from_spec, spec, context)
 
+    async def load(self) -> JobKind:
+        return await self._kind()
+
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         return await (await self._kind()).plan(arguments, force=force)
 

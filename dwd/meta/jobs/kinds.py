@@ -123,6 +123,13 @@ class Queued(Protocol):
         ...
 
 
+@runtime_checkable
+class KindProxy(Protocol):
+    """A stand-in for a job kind that is built when it is first needed."""
+
+    async def load(self) -> JobKind: ...
+
+
 class JobKind(Protocol):
     """Implements one kind of job.
 

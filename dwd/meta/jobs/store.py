@@ -16,7 +16,7 @@ from dwd.meta.core.control.job_rows import JobRow, JobWish, arguments_of, plan_h
 from dwd.meta.core.control.queries import NEWEST, GetJob, JobsAnswer, ListJobs
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.fencing import Fence
-from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued
+from dwd.meta.jobs.kinds import JobKind, JobPlan, KindProxy, Queued
 from dwd.meta.jobs.ports import JobMeta
 
 WATCH_SECONDS = 5.0
@@ -43,6 +43,11 @@ class JobStore:
     @property
     def kinds(self) -> list[str]:
         return sorted(self._kinds)
+
+    async def load_kind(self, name: str) -> JobKind | None:
+        """Returns the real job kind, never its proxy. Returns None if the name is unknown."""
+        kind = self._kinds.get(name)
+        return await kind.load() if isinstance(kind, KindProxy) else kind
 
     async def plan(self, kind: str, arguments: Mapping[str, str], *, force: bool) -> tuple[JobPlan, str]:
         """Returns the plan and its hash. Raises NotFound job.no_such_kind, or whatever the kind's `plan` raises."""
