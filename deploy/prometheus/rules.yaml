@@ -950,6 +950,27 @@ groups:
       description: The job has made no progress for a long time. It is paused or blocked. Its work is incomplete, and jobs that need the same resources are blocked.
       command: dwctl why {{ $labels.job_id }}
       runbook: docs/how-to/troubleshooting.md#find-out-why-something-waits
+  - alert: MirrorIncomplete
+    expr: max by (cluster, job_id) (dwd_transfer_mirror_failed) > 0
+    for: 15m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Bucket mirror {{ $labels.job_id }} is incomplete
+      description: The mirror cannot copy or delete some objects. It mirrors the others, and tries again in each pass. The target lacks these objects, or has outdated copies of them.
+      command: dwctl bucket compare {{ $labels.job_id }}
+      runbook: docs/how-to/import.md#find-what-is-missing
+  - alert: MirrorTargetChanged
+    expr: max by (cluster, job_id) (dwd_transfer_mirror_foreign_writes) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Others wrote to the target of mirror {{ $labels.job_id }}
+      description: The target changed while the mirror was interrupted, for example because applications failed over. The bucket lacks those changes, and its own changes are not mirrored.
+      command: dwctl job show {{ $labels.job_id }}
+      runbook: docs/how-to/import.md#when-others-wrote-to-the-target
   - alert: JobFailed
     expr: sum by (cluster, kind) (((dwd_jobs_ended_total{state="failed"} unless dwd_jobs_ended_total{state="failed"} offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_jobs_ended_total{state="failed"}[1h])) >= 1
     keep_firing_for: 1m

@@ -26,6 +26,7 @@ DIRECTORY_PEOPLE = _gate(22, "People of a directory can count as named persons w
 ACCOUNT_DENIALS = _gate(22, "A bucket policy can deny the whole account.")
 MINIO_STAND_IN = _gate(22, "A new store can stand in for MinIO.")
 LISTEN_ACTION = _gate(22, "Policies can name `s3:ListenBucketNotification`.")
+MIRROR_MARKS = _gate(22, "Every node marks the copies of bucket mirrors, so an unmarked copy counts as foreign.")
 WEBHOOK_ADDRESSES = _gate(22, "A webhook can have a path in its address, any token, and the name `_`.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
 ONE_NODE_WRITES = _gate(22, "One of two nodes can store new objects while the other is off.")

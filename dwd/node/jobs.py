@@ -37,6 +37,7 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.copy_job import CopyKind
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.transfer.mirror_job import MirrorKind
+from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.transfer.target_guard import TargetGuard
 from dwd.regions.failover.kinds import failover_kinds
@@ -60,6 +61,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         remotes=context.get(Remotes),
         list_reservations=partial(list_reservations, context),
     )
+    mirrors = MirrorRecords(meta, clock)
     pin_guard = PinGuard(context.get(Context).pins.ask_cluster, clock)
     nodes = Nodes(meta, GrpcCertificates(context.channels), clock)
     return (
@@ -84,8 +86,8 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         SplitKind(Steps(meta, clock)),
         MergeKind(Steps(meta, clock, pin_guard.may_remove_block_lists)),
         MoveKind(meta=meta, survey=context.shards.survey, clock=clock),
-        ImportKind(places),
-        MirrorKind(places, target_guard),
+        ImportKind(places, mirrors),
+        MirrorKind(places, target_guard, mirrors),
         *failover_kinds(regions.failover),
         regions.leaving,
         LeaderFailover(failover),

@@ -30,6 +30,7 @@ from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, 
 from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
+from dwd.objects.transfer.core.target_history import add_mark
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.request_window import RequestWindow
@@ -76,6 +77,8 @@ class Copier:
     If `version` is given, the copier imports that one object version, and both buckets must be views that address it.
     The version's metadata and Object Lock settings are then preserved. If the version is encrypted, the copier sets the
     `kms` field of its headers, which tells the target to encrypt the copy.
+
+    With `marks`, each copy gets the mark by which a mirror recognizes its own writes.
     """
 
     def __init__(
@@ -86,8 +89,10 @@ class Copier:
         passing: Callable[[int], Awaitable[None]],
         uploads: dict[str, OpenUpload],
         version: str = "",
+        marks: bool = False,
     ) -> None:
         self._version = version
+        self._marks = marks
         self._source = source
         self._target = target
         self._passing = passing
@@ -125,7 +130,8 @@ class Copier:
 
     def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
         if not self._version:
-            return build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
+            headers = build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
+            return add_mark(headers, listed) if self._marks else headers
         return replace(info.headers, kms=KmsOptions() if info.is_encrypted else None)
 
     async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:

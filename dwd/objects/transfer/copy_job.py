@@ -10,12 +10,14 @@ from collections.abc import Mapping
 
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import JobId
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
 from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.core.progress import decode
+from dwd.objects.transfer.differences import Comparison, ObjectComparison
 from dwd.objects.transfer.import_job import COPY, COUNT, sweep_until_equal
 from dwd.objects.transfer.size_estimate import count_all, count_first_pages
 from dwd.objects.transfer.sweep import Sweep
@@ -91,6 +93,12 @@ class CopyKind:
         except NotFound:
             return
         await sweep.abort_uploads()
+
+    async def compare(self, arguments: Mapping[str, str], job: JobId) -> Comparison:  # noqa: ARG002 - has no records
+        """Opens a comparison of the job's source and target as they are now. Keys lack the source's prefix."""
+        spec = parse_copy_spec(arguments)
+        source, target = [await self._places.own(side.bucket, side.prefix) for side in (spec.source, spec.target)]
+        return ObjectComparison(source, target, prefix="", replaces_newer=True)
 
     async def _create_sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
         return Sweep(

@@ -7,7 +7,7 @@ It has these steps, in which a sweep is one pass over all objects:
     verify   repeats the sweep until both sides match
 
 Clients may write to the source meanwhile, and the next sweep copies their changes. An object that cannot be copied does
-not stop the others, but the job fails at the end and lists it.
+not stop the others, but the job fails at the end. It names the first few, and `compare` lists all of them.
 
 The job's options include:
 
@@ -15,6 +15,7 @@ The job's options include:
 * `delete` (with `versions`) deletes imported versions that the source no longer has.
 * `in_use` (with `versions`, but not `delete`) never replaces what clients have written to the local bucket.
 * `best_effort` lets the job succeed even if some objects could not be copied. It still lists them.
+* `foreign_writes` copies only what others wrote to the target of a mirror that has paused for that reason.
 
 With `delete` or `in_use`, the job succeeds only if its last sweep finds no change in the source.
 """
@@ -23,19 +24,27 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.ids import JobId, job_name
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
+from dwd.objects.transfer.differences import Comparison, ObjectComparison
+from dwd.objects.transfer.foreign_import import ForeignWriteSweep, require_paused_mirror
+from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep
+from dwd.objects.transfer.version_differences import VersionComparison
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 COUNT, COPY = "count", "copy"
 SWEEPS_MAX = 3
 """The limit on verification sweeps. While clients write to the source, every sweep may find new changes."""
+FAILURES_CHARACTERS_MAX = 700
+"""The room for examples in a job's error. The rest is kept for the counts, and the command that lists all failures."""
 REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT = "replace", "versions", "delete", "in_use", "best_effort"
+FOREIGN_WRITES = "foreign_writes"
 OLDER, ALL = "older", "all"
 """The values of `replace`, which selects the differing local objects that may be overwritten."""
 
@@ -45,8 +54,8 @@ class ImportKind:
 
     name = "bucket.import"
 
-    def __init__(self, places: BucketOpener) -> None:
-        self._places = places
+    def __init__(self, places: BucketOpener, mirrors: MirrorRecords | None = None) -> None:
+        self._places, self._mirrors = places, mirrors
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         pair, replaces_newer = self._parse_arguments(arguments)
@@ -58,6 +67,8 @@ class ImportKind:
             )
         if read_flag(arguments, IN_USE) and (deletes or not versions):
             raise InvalidArgument("transfer.arguments", f"{IN_USE} requires {VERSIONS}, and excludes {DELETE}")
+        if read_flag(arguments, FOREIGN_WRITES):
+            return await self._plan_foreign_writes(pair, versions=versions, replaces_newer=replaces_newer)
         if versions:
             count = await count_versions(*await self._places.open_versions(pair), pair.prefix)
         else:
@@ -74,6 +85,21 @@ class ImportKind:
             ),
             estimates=(str(count),),
             total=count.bytes if count.whole else 0,
+            unit="bytes",
+        )
+
+    async def _plan_foreign_writes(self, pair: BucketPair, *, versions: bool, replaces_newer: bool) -> JobPlan:
+        if versions:
+            raise InvalidArgument("transfer.arguments", "`--foreign-writes` excludes `--versions`")
+        _ = await require_paused_mirror(self._mirrors, pair)
+        return JobPlan(
+            steps=(COPY,),
+            lines=(
+                f"copy what others wrote to {pair.url} to bucket {pair.here}, under the same keys",
+                f"objects that also changed in bucket {pair.here} are {'replaced' if replaces_newer else 'kept'}",
+                f"objects that others deleted stay in bucket {pair.here}",
+                *((f"at most {format_bytes(pair.rate)} per second",) if pair.rate else ()),
+            ),
             unit="bytes",
         )
 
@@ -96,7 +122,19 @@ class ImportKind:
         except Conflict as error:
             if error.code != "transfer.incomplete" or not read_flag(job.arguments, BEST_EFFORT):
                 raise
-            job.conclude(f"{error.message}; the copy is incomplete")
+            job.conclude(f"{error.message}; the copy is incomplete; {_describe_listing(job)}")
+
+    async def compare(self, arguments: Mapping[str, str], job: JobId) -> Comparison:  # noqa: ARG002 - has no records
+        """Opens a comparison of the job's source and target as they are now."""
+        pair, replaces_newer = self._parse_arguments(arguments)
+        if read_flag(arguments, VERSIONS):
+            options = self._build_version_options(arguments, verifies=True)
+            return VersionComparison(await self._places.open_versions(pair), options)
+        source, target = await self._places.there(pair), await self._places.here(pair)
+        if read_flag(arguments, FOREIGN_WRITES):
+            mirror = await require_paused_mirror(self._mirrors, pair)
+            return ObjectComparison(target, source, prefix=pair.prefix, history=mirror.history)
+        return ObjectComparison(source, target, prefix=pair.prefix, replaces_newer=replaces_newer)
 
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
@@ -104,7 +142,7 @@ class ImportKind:
             return
         pair, _ = self._parse_arguments(job.arguments)
         try:
-            sweep = await self._create_sweep(job, pair)
+            sweep = await self._create_sweep(job, pair, only_aborts=True)
         except NotFound:
             return
         await sweep.abort_uploads()
@@ -114,65 +152,89 @@ class ImportKind:
         spec = arguments.get(REPLACE, OLDER)
         if spec not in {OLDER, ALL}:
             raise InvalidArgument("transfer.arguments", f"{REPLACE} must be {OLDER} or {ALL}, not {spec[:40]!r}")
-        known = frozenset({REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT})
+        known = frozenset({REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT, FOREIGN_WRITES})
         return read_pair(self.name, arguments, known), spec == ALL
 
-    async def _create_sweep(self, job: RunningJob, between: BucketPair, *, verifies: bool = False) -> Sweep:
+    def _build_version_options(self, arguments: Mapping[str, str], *, verifies: bool) -> VersionOptions:
+        pair, replaces_newer = self._parse_arguments(arguments)
+        return VersionOptions(
+            prefix=pair.prefix,
+            replaces_newer=replaces_newer,
+            deletes=read_flag(arguments, DELETE),
+            verifies=verifies,
+            in_use=read_flag(arguments, IN_USE),
+        )
+
+    async def _create_sweep(
+        self, job: RunningJob, between: BucketPair, *, verifies: bool = False, only_aborts: bool = False
+    ) -> Sweep:
         _, replaces_newer = self._parse_arguments(job.arguments)
         if read_flag(job.arguments, VERSIONS):
-            deletes, sides = read_flag(job.arguments, DELETE), await self._places.open_versions(between)
-            options = VersionOptions(
-                prefix=between.prefix,
-                replaces_newer=replaces_newer,
-                deletes=deletes,
-                verifies=verifies,
-                in_use=read_flag(job.arguments, IN_USE),
-            )
+            options = self._build_version_options(job.arguments, verifies=verifies)
+            sides = await self._places.open_versions(between)
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
-        return Sweep(
-            job,
-            await self._places.there(between),
-            await self._places.here(between),
-            decode(job.cursor),
-            prefix=between.prefix,
-            replaces_newer=replaces_newer,
-            rate=self._places.rate(between.rate),
-        )
+        buckets = await self._places.there(between), await self._places.here(between)
+        rate = self._places.rate(between.rate)
+        if read_flag(job.arguments, FOREIGN_WRITES) and not only_aborts:
+            mirror = await require_paused_mirror(self._mirrors, between)
+            return ForeignWriteSweep(job, buckets, mirror, replaces_newer=replaces_newer, rate=rate)
+        return Sweep(job, *buckets, decode(job.cursor), prefix=between.prefix, replaces_newer=replaces_newer, rate=rate)
 
 
 async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
     """Repeats the sweep until nothing differs or SWEEPS_MAX is reached, and records the job's summary.
 
     Raises Conflict if some object could not be copied. With `must_settle`, it also raises Conflict if the last sweep
-    still changed the target.
+    still changed the target. Raises Unavailable if the source serves no object at all, so that the job starts over.
     """
     tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
         sweep.tally = tally.start_next_sweep()
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
+    if tally.failed and (outage := await sweep.find_outage()):
+        await job.report(done=0, cursor=b"")
+        raise Unavailable(outage.code, f"the source lists its objects, but serves none: {outage.message}")
     if must_settle and tally.applied:
         message = f"the source is still being written to: {counted(tally.applied, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
+    if tally.failed:
+        raise _build_incomplete_error(job, tally, sweep)
     _record_summary(job, target, tally, sweep.noun)
 
 
+def _build_incomplete_error(job: RunningJob, tally: SweepProgress, sweep: Sweep) -> Conflict:
+    differ = counted(tally.failed, "version differs", "versions differ", commas=True)
+    summary = differ if sweep.noun == "version" else f"{tally.failed:,} of {tally.objects:,} objects were not copied"
+    missing = tally.failed - sweep.extra_failures
+    kept = f", {tally.kept:,} newer in the target" if tally.kept else ""
+    extra = f", and {sweep.extra_failures:,} more only in the target" if sweep.extra_failures else ""
+    counts = f"{tally.objects - tally.kept - missing:,} identical{kept}, {missing:,} missing or different{extra}"
+    return Conflict(
+        "transfer.incomplete",
+        f"{summary}: {_join_failures(tally)}",
+        hint=(
+            f"{counted(tally.objects, sweep.noun, commas=True)} in the source: {counts}; {_describe_listing(job)}; "
+            "fix the cause and start the job again"
+        ),
+    )
+
+
+def _join_failures(tally: SweepProgress) -> str:
+    text = "; ".join(f"{failure.key!r}: {failure.why}" for failure in tally.troubles)
+    return text if len(text) <= FAILURES_CHARACTERS_MAX else text[:FAILURES_CHARACTERS_MAX] + "..."
+
+
+def _describe_listing(job: RunningJob) -> str:
+    return f"list them with `dwctl bucket compare {job_name(job.id)}`"
+
+
 def _record_summary(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
-    """Records the job's summary. Raises Conflict if some objects were not copied."""
-    failures = "; ".join(f"{failure.key!r}: {failure.why}" for failure in tally.troubles)
-    if failed := tally.failed:
-        differ = counted(failed, "version differs", "versions differ", commas=True)
-        summary = differ if noun == "version" else f"{failed:,} of {tally.objects:,} {noun}s were not copied"
-        raise Conflict(
-            "transfer.incomplete",
-            f"{summary}: {failures}",
-            hint="all other objects were copied; fix the cause and start the job again",
-        )
     size = format_bytes(tally.bytes)
     detail = f"({size}) that the source lists" if noun == "version" else f"({size})"  # MinIO does not list all
     copied = counted(tally.objects - tally.kept, f"{noun} {detail} is", f"{noun}s {detail} are", commas=True)
     same = f"{copied} identical in {target}"
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
-    skipped = f"; {newer} skipped: {failures}" if tally.kept else ""
+    skipped = f"; {newer} skipped: {_join_failures(tally)}" if tally.kept else ""
     changed = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
     job.conclude(same + changed + skipped)

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import aclosing
 from itertools import pairwise
 
+from dwd.base.errors import DwError
+from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.runtime.concurrency import for_each_concurrent
@@ -31,18 +33,25 @@ async def read_first_page(bucket: RemoteBucket, *, prefix: str, after: str) -> t
 
 
 async def find_counterparts(
-    bucket: RemoteBucket, wanted: Sequence[RemoteObject], *, prefix: str, after: str
+    bucket: RemoteBucket, wanted: Sequence[RemoteObject], *, prefix: str, after: str, omits_failed: bool = False
 ) -> dict[str, RemoteObject]:
     """Finds the objects in `bucket` that have the same keys as the `wanted` objects, and returns them by key.
 
     The keys must begin with `prefix` and sort after `after`. They are matched against a sorted listing of `bucket`. If
     either side is in another order, or `bucket` has many other keys, the remaining keys are looked up one by one.
+
+    With `omits_failed`, a key whose lookup fails is left out, so its absence proves nothing. Outages are still raised.
     """
     matched: dict[str, RemoteObject] = {}
     covered = await _merge_listing(bucket, wanted, matched, prefix=prefix, after=after)
 
     async def look_up(key: str) -> None:
-        entry = await bucket.find(key)
+        try:
+            entry = await bucket.find(key)
+        except DwError as error:
+            if not omits_failed or is_outage(error):
+                raise
+            return
         if entry is not None:
             matched[key] = entry
 

@@ -2,7 +2,8 @@
 
 The job periodically copies the objects that differ, and then optionally deletes those that the source no longer has. It
 can copy into this cluster or out of it. It never ends by itself, and retries after any error. Meanwhile, the job's
-status shows the error, and the mirror's lag grows.
+status shows the error, and the mirror's lag grows. An outward mirror pauses if others wrote to its target while it was
+interrupted (`foreign_writes`).
 
 Invariants: a target object is deleted only if a fresh lookup shows that the source lacks its key. The object must also
 be unchanged since it was listed. Nothing is deleted while the source is empty, since that is usually a mistake.
@@ -13,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from typing import Protocol
+from weakref import WeakKeyDictionary
 
 import structlog
 
@@ -28,9 +30,13 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import FailedObject, MirrorStatus, SweepProgress, decode_status, encode_status
+from dwd.objects.transfer.differences import Comparison, ObjectComparison
+from dwd.objects.transfer.foreign_writes import ForeignWriteCheck
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
+from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.size_estimate import count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep, empty_source_error
+from dwd.objects.transfer.version_differences import VersionComparison
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
@@ -42,6 +48,7 @@ EVERY_SECONDS_MIN = 10
 EVERY_SECONDS_MAX = 7 * DAY_SECONDS
 REST_SECONDS = 20.0
 """The longest wait between progress reports. A job that does not report for a long time is reassigned."""
+PAUSES = "after an outage, the mirror pauses if others have written to the target meanwhile"
 _LAG = metrics.gauge(
     "dwd.transfer.mirror.lag",
     "Replication lag of a bucket mirror, by job, on the node that runs it",
@@ -103,8 +110,13 @@ class MirrorKind:
 
     name = NAME
 
-    def __init__(self, places: BucketOpener, guard: MirrorGuard | None = None) -> None:
-        self._places, self._guard = places, guard
+    def __init__(
+        self, places: BucketOpener, guard: MirrorGuard | None = None, records: MirrorRecords | None = None
+    ) -> None:
+        """Creates the kind. Without `records`, mirrors cannot recognize foreign writes."""
+        self._places, self._guard, self._records = places, guard, records
+        self._checks: WeakKeyDictionary[RunningJob, ForeignWriteCheck] = WeakKeyDictionary()
+        """The check of each outward mirror's lease. It is kept while the runner retries `run`."""
         self._running: dict[JobId, MirrorStatus] = {}
         _ = _LAG.watch(self._collect_lags)
 
@@ -125,6 +137,7 @@ class MirrorKind:
             lines=(
                 f"mirror {source_name} to {target_name}, checking every {format_duration(spec.every_seconds)}",
                 "target objects that differ are replaced, regardless of who wrote them",
+                *((PAUSES,) if spec.outward else ()),
                 f"objects deleted from the source are {deletion_effect}",
                 *(("every version keeps its ID, time, tags and lock",) if spec.versions else ()),
             ),
@@ -137,13 +150,15 @@ class MirrorKind:
         """Runs mirror passes, waiting between them, until the job is canceled."""
         spec = read_spec(job.arguments)
         status = decode_status(job.cursor)
+        if spec.outward and self._records is not None:
+            new_check = ForeignWriteCheck(self._records, self._places.clock, spec.between, deletes=spec.deletes)
+            self._checks.setdefault(job, new_check).note_interruption()
         try:
             while True:
                 self._running[job.id] = status
-                if status.next_ms <= self._now():
-                    status = self._running[job.id] = await self._run_retryable_pass(job, spec, status)
+                status = self._running[job.id] = await self._run_retryable_pass(job, spec, status)
                 while (seconds_left := (status.next_ms - self._now()) / 1_000) > 0:
-                    await job.report(blocker=_describe_wait(status), cursor=encode_status(status))
+                    await job.report(blocker=_describe_wait(job.id, status), cursor=encode_status(status))
                     await job.wait(min(seconds_left, REST_SECONDS))
         finally:
             del self._running[job.id]
@@ -151,9 +166,22 @@ class MirrorKind:
     async def verify(self, job: RunningJob) -> None:
         """Does nothing, because a mirror never finishes."""
 
+    async def compare(self, arguments: Mapping[str, str], job: JobId) -> Comparison:
+        """Opens a comparison of the mirror's source and target as they are now."""
+        spec, history = read_spec(arguments), None
+        if spec.versions:
+            options = VersionOptions(prefix=spec.between.prefix, replaces_newer=True, deletes=spec.deletes)
+            return VersionComparison(await self._places.open_versions(spec.between), options)
+        if self._records is not None and (await self._records.read_findings(job)).foreign:
+            history = await self._records.find_history(spec.between)
+        buckets = await self._open_for_pass(spec, job)
+        return ObjectComparison(*buckets, prefix=spec.between.prefix, deletes=spec.deletes, history=history)
+
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the mirrored objects. Uploads that cannot be aborted are logged."""
         spec = read_spec(job.arguments)
+        if self._records is not None:
+            await self._records.forget(spec.between, job.fence)
         uploads = list(decode_status(job.cursor).tally.uploads)
         try:
             _, target = await self._open_buckets(spec)
@@ -174,9 +202,11 @@ class MirrorKind:
                 )
 
     async def _run_retryable_pass(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> MirrorStatus:
-        """Runs one pass, and makes every error except LeaseLost retryable."""
+        """Runs one pass if it is due, and makes every error except LeaseLost retryable."""
         try:
-            return await self._run_pass(job, spec, status)
+            if (check := self._checks.get(job)) is not None and check.is_survey_due():
+                await check.survey(job, *await self._open_for_pass(spec, job.id), status)
+            return await self._run_pass(job, spec, status) if status.next_ms <= self._now() else status
         except LeaseLost:
             raise
         except DwError as error:
@@ -189,6 +219,11 @@ class MirrorKind:
             tally = status.tally.start_next_sweep() if status.began_ms else status.tally
             status = replace(status, tally=tally, began_ms=self._now(), next_ms=0)
         tally = await self._run_sweep(job, spec, status)
+        if check := self._checks.get(job):
+            check.note_complete_pass(status.began_ms)
+        if self._records is not None:
+            failed, failed_ms = tally.trouble_count, status.began_ms if tally.trouble_count else 0
+            await self._records.update_findings(job.fence, lambda old: replace(old, failed=failed, failed_ms=failed_ms))
         return MirrorStatus(
             tally=tally,
             began_ms=status.began_ms,
@@ -201,9 +236,7 @@ class MirrorKind:
             return encode_status(replace(status, tally=tally))
 
         prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
-        source, target = await self._open_buckets(spec)
-        if self._guard:
-            target = await self._guard.protect(spec, job.id, target)
+        source, target = await self._open_for_pass(spec, job.id)
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.open_versions(spec.between)
@@ -220,9 +253,17 @@ class MirrorKind:
             rate=rate,
             cursor=encode_cursor,
             is_mirror=True,
+            check=(check := self._checks.get(job)),
         )
         tally = await sweep.run()
-        return await prune_target(source, target, tally, prefix=prefix, alive=job.report) if spec.deletes else tally
+        if not spec.deletes:
+            return tally
+        return await prune_target(source, target, tally, prefix=prefix, alive=job.report, check=check)
+
+    async def _open_for_pass(self, spec: MirrorSpec, job: JobId) -> tuple[RemoteBucket, RemoteBucket]:
+        """Opens the source, and the target without the keys that belong to other jobs."""
+        source, target = await self._open_buckets(spec)
+        return source, await self._guard.protect(spec, job, target) if self._guard else target
 
     async def _open_buckets(self, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
         """Opens and returns the source and the target."""
@@ -245,6 +286,7 @@ async def prune_target(
     *,
     prefix: str,
     alive: Callable[[], Awaitable[None]],
+    check: ForeignWriteCheck | None = None,
 ) -> SweepProgress:
     """Deletes target objects that the source lacks, and returns the updated progress.
 
@@ -253,7 +295,7 @@ async def prune_target(
     after, guard = "", LoopGuard()
     while page := await read_first_page(target, prefix=prefix, after=after):
         guard.advance(page[-1].key)
-        in_source = await find_counterparts(source, page, prefix=prefix, after=after)
+        in_source = await find_counterparts(source, page, prefix=prefix, after=after, omits_failed=True)
         gone: list[RemoteObject] = []
 
         async def check_absent(obj: RemoteObject, gone: list[RemoteObject] = gone) -> None:
@@ -272,6 +314,9 @@ async def prune_target(
         if gone:
             if not await read_first_page(source, prefix=prefix, after=""):
                 raise empty_source_error()
+            if check is not None:
+                await alive()  # raises if the lease ran out while this process was stopped
+                await check.require_own(source, target, [(None, obj) for obj in gone])
             failed = await target.delete(gone)
             tally = tally.with_failures(FailedObject(key=obj.key, why=f"cannot delete it: {obj.why}") for obj in failed)
             tally = replace(tally, deleted=tally.deleted + len(gone) - len(failed))
@@ -280,7 +325,7 @@ async def prune_target(
     return tally
 
 
-def _describe_wait(status: MirrorStatus) -> str:
+def _describe_wait(job: JobId, status: MirrorStatus) -> str:
     """Describes what the mirror is waiting for, and its first failure."""
     parts = [f"the next pass at {iso_date(status.next_ms)}"]
     if status.in_step_ms:
@@ -289,4 +334,5 @@ def _describe_wait(status: MirrorStatus) -> str:
         first = status.tally.troubles[0]
         objects = counted(status.tally.trouble_count, "object", commas=True)
         parts.append(f"{objects} cannot be copied, such as {first.key!r}: {first.why}")
+        parts.append(f"list them with `dwctl bucket compare {job_name(job)}`")
     return "; ".join(parts)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
+from contextlib import aclosing, nullcontext
 from dataclasses import replace
 from functools import partial
 
@@ -30,14 +30,16 @@ from dwd.base.errors import (
 )
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
-from dwd.base.units import MIB
+from dwd.base.units import MIB, counted
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
+from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
+from dwd.objects.transfer.foreign_writes import ForeignWriteCheck
 from dwd.objects.transfer.lookup import find_counterparts, read_first_page
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.request_window import RequestWindow
@@ -49,16 +51,23 @@ SMALL_BYTES_MAX = MIB
 TRIES = 3
 """The attempts for one object before it is left to the next sweep."""
 TROUBLES_MAX = 10_000
-"""The limit on failed objects. More failures indicate a systematic problem, and end the job."""
+"""The most unreadable objects that a sweep remembers. Further ones are tried again in each `run`."""
+SAMPLES = 3
+"""How many objects that were copied before must be unreadable now, to prove an outage of the source."""
+OUTAGE_FAILURES_MIN = 10
+"""How many failures count as an outage of the source, if no object at all could be copied."""
 _OBJECT_ERRORS = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
 """Errors that affect one object, not the whole server."""
 _OBJECT_CODES = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
 """Error codes that also affect one object, such as a damaged or SSE-C object."""
 _CREDENTIAL_CODES = frozenset({"remote.keys_expired", "remote.bad_keys"})
-_AMBIGUOUS_CODES = frozenset({"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key"})
+_AMBIGUOUS_CODES = frozenset(
+    {"remote.cut_off", "remote.timeout", "remote.slow_down", "remote.busy_key", "blocks.unreadable"}
+)
 """Error codes that are blamed on the object if its server still answers other requests.
 
-For a damaged object, MinIO drops the connection or returns 503.
+For a damaged object, MinIO drops the connection or returns 503. A local object is unreadable while its devices
+are down.
 """
 _log = structlog.get_logger("dwd.transfer")
 
@@ -78,10 +87,13 @@ class Sweep:
     encodes the progress for the job to store. `at_once` fixes the number of parallel copies.
 
     `is_mirror` means that the job repeats its passes indefinitely. An object is then skipped after any error other than
-    an outage, and unfinished uploads are kept for the next pass.
+    an outage, and unfinished uploads are kept for the next pass. With `check`, the sweep marks its copies, and stops
+    before it replaces a foreign write.
     """
 
     noun = "object"
+    extra_failures = 0
+    """How many failures of the last `run` concern something that only the target has."""
 
     def __init__(
         self,
@@ -96,6 +108,7 @@ class Sweep:
         cursor: Callable[[SweepProgress], bytes] = encode,
         at_once: int | None = None,
         is_mirror: bool = False,
+        check: ForeignWriteCheck | None = None,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -113,9 +126,14 @@ class Sweep:
 
         Retrying them is slow, so a later `run` reports the failure without another attempt.
         """
+        self._temporary_error: DwError | None = None
+        """The last retryable error for which an object was skipped."""
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
-        self._copier = Copier(source, target, passing=self._count_and_throttle, uploads=self._uploads)
+        self._check = check
+        self._copier = Copier(
+            source, target, passing=self._count_and_throttle, uploads=self._uploads, marks=check is not None
+        )
         self._passed = self._page_bytes = 0
         """The current page's transferred and total bytes."""
 
@@ -125,7 +143,6 @@ class Sweep:
         while page := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)
             await self._sync_page(page)
-            self._check_failure_limit()
         return await self._finish_sweep()
 
     async def _finish_sweep(self) -> SweepProgress:
@@ -139,14 +156,53 @@ class Sweep:
         """Aborts all incomplete uploads."""
         await self._copier.abort_uploads()
 
-    def _check_failure_limit(self) -> None:
-        if self.tally.failed > TROUBLES_MAX:
-            first = self.tally.troubles[0]
-            message = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
-            raise DwError("transfer.too_many_troubles", message)
+    async def find_outage(self) -> DwError | None:
+        """Returns the error behind this sweep's failures if the source lists its objects, but serves none of them."""
+        if (error := self._temporary_error) is None:
+            return None
+        if self.tally.failed - self.extra_failures >= max(self.tally.objects, OUTAGE_FAILURES_MIN):
+            return error
+        copies = [copy for copy in await read_first_page(self._target, prefix=self._prefix, after="") if copy.size]
+        if not copies:
+            return None
+        originals = await find_counterparts(self._source, copies, prefix=self._prefix, after="", omits_failed=True)
+        copied = [copy for copy in copies if compare_listed(copy, originals.get(copy.key)) is SyncAction.SAME]
+        if len(copied) < SAMPLES:
+            return None
+        for sample in copied[:: len(copied) // SAMPLES]:
+            if await self._is_served(sample):
+                return None
+        return error
+
+    async def _is_served(self, entry: RemoteObject) -> bool:
+        """Returns whether the source gives a final answer to a request for the object's first byte."""
+        try:
+            reader = await self._source.open(entry.key, wanted=ByteRange(start=0, end=1))
+            async with aclosing(reader.chunks()) as chunks:
+                _ = [chunk async for chunk in chunks]
+        except DwError as error:
+            return not error.retryable
+        return True
+
+    async def _report_page(self) -> None:
+        """Saves the progress after a page, and shows the failures so far."""
+        await self._job.report(
+            done=self.tally.bytes, blocker=self._describe_failures(), cursor=self._cursor(self.tally)
+        )
+
+    def _describe_failures(self) -> str:
+        if not self.tally.failed:
+            return ""
+        first, count = self.tally.troubles[0], counted(self.tally.failed, self.noun, commas=True)
+        return f"{count} cannot be copied so far, such as {first.key!r}: {first.why}"
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
         due, skipped = await self._plan_copies(page)
+        if self._check is not None and due:
+            await self._report_page()  # raises if the lease ran out while this process was stopped
+            replaced = [(item.wanted, item.there) for item in due if item.there is not None]
+            await self._check.require_own(self._source, self._target, replaced)
+            await self._check.announce_copies(self._job, [item.wanted for item in due])
         self._page_bytes = sum(entry.size for entry in page)
         self._passed = self._page_bytes - sum(entry.wanted.size for entry in due)
         sent: set[str] = set()
@@ -180,13 +236,15 @@ class Sweep:
             copied=self.tally.copied + len(copied),
             copied_bytes=self.tally.copied_bytes + sum(entry.size for entry in copied),
         )
-        await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
+        await self._report_page()
+
+    async def _find_in_target(self, page: Sequence[RemoteObject]) -> dict[str, RemoteObject]:
+        prefix, after = self._prefix, self.tally.after
+        return await find_counterparts(self._target, page, prefix=prefix, after=after, omits_failed=self._is_mirror)
 
     async def _find_bad_copies(self, sent: Sequence[RemoteObject]) -> set[str]:
         """Returns the keys of the copies that are missing from the target or have the wrong size."""
-        listed = (
-            await find_counterparts(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
-        )
+        listed = await self._find_in_target(sent) if sent else {}
         lost = set()
         for entry in sent:
             try:
@@ -213,7 +271,7 @@ class Sweep:
 
     async def _plan_copies(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
         """Returns the pending copies, and the objects skipped because the target is newer."""
-        listed = await find_counterparts(self._target, page, prefix=self._prefix, after=self.tally.after)
+        listed = await self._find_in_target(page)
         due: list[Due] = []
         skipped: list[RemoteObject] = []
         for source in page:
@@ -221,8 +279,9 @@ class Sweep:
             verdict = compare_listed(source, target)
             if verdict is SyncAction.ASK:
                 try:
-                    target = await self._target.find(source.key)
-                    verdict = compare_head(source, target)
+                    verdict = compare_head(source, current := await self._target.find(source.key))
+                    if current is None or target is None or current.etag != target.etag:
+                        target = current  # otherwise the listing's entry stays, because its time has milliseconds
                 except DwError as error:  # a mirror replaces a copy that cannot be read
                     if not self._is_mirror or is_outage(error):
                         raise
@@ -287,7 +346,9 @@ class Sweep:
         job = job_name(self._job.id)
         _log.warning("cannot transfer an object", job=job, key=key, version=version, error=str(error))
         failure = FailedObject(key=key, why=error.message)
-        if error.code in _AMBIGUOUS_CODES:
+        if error.retryable:
+            self._temporary_error = error
+        if error.code in _AMBIGUOUS_CODES and len(self._unreadable) < TROUBLES_MAX:
             self._unreadable[key, version] = failure
         return failure
 
@@ -298,7 +359,7 @@ class Sweep:
             await self._job.wait(pause)
         done, uploads = self.tally.bytes + min(self._passed, self._page_bytes), tuple(self._uploads.values())
         if uploads == self._told:
-            await self._job.report(done=done)
+            await self._job.report(done=done, blocker=self._describe_failures())
             return
         self._told = uploads
         await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(uploads)), flush=True)

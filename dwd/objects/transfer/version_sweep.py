@@ -5,18 +5,18 @@ The copies keep their version IDs, times, order, tags and Object Lock settings.
 Invariants:
 * The latest version of a key is copied first, so an older one never becomes current.
 * A local version is deleted only if it was imported and is not locked. A fresh lookup of its key must also show that
-  the source no longer has it.
+  the source no longer has it. A key whose latest version cannot be copied loses no version.
 * A local lock may be extended, but never shortened or lifted. A weaker lock in the source is reported as a failure.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import UNLOCKED
@@ -41,9 +41,11 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 VERSIONS_AT_ONCE = 48
+LOCK_SAMPLES = 8
 WRITTEN_TWICE = "it was written here, and later in the source"
 WRITTEN_HERE = "it was written here, not in the source"
 DELETED_THERE = "it was deleted in the source, and is kept here"
+TOO_MANY_VERSIONS = f"it has over {IMPORTED_VERSIONS_MAX:,} versions"
 
 
 @frozen
@@ -80,7 +82,14 @@ class VersionSweep(Sweep):
         self._remote, self._own = sides
         buckets = self._remote.bucket, self._own.bucket
         super().__init__(
-            job, *buckets, tally, replaces_newer=options.replaces_newer, rate=rate, cursor=cursor, is_mirror=is_mirror
+            job,
+            *buckets,
+            tally,
+            prefix=options.prefix,
+            replaces_newer=options.replaces_newer,
+            rate=rate,
+            cursor=cursor,
+            is_mirror=is_mirror,
         )
         self._options = options
         self._failures: list[FailedObject] = []
@@ -95,14 +104,23 @@ class VersionSweep(Sweep):
         await self._own.require_compatible(has_versions=False, has_locks=must_see_locks)
         while page := await read_next_keys(self._remote, prefix=self._options.prefix, after=self.tally.after):
             guard.advance(next(reversed(page)))
-            if must_see_locks and (first := next((v for each in page.values() for v in each if not v.marker), None)):
-                await self._remote.require_visible_locks(first)
+            if must_see_locks and (readable := [v for each in page.values() for v in each if not v.marker]):
+                await self._require_visible_locks(readable)
                 must_see_locks = False
             await self._copy_page(page)
-            self._check_failure_limit()
+        failed = self.tally.failed
         if self._options.deletes:
-            await self._prune()
+            await self._prune(keeps_last_copies=failed > 0)
+        self.extra_failures = self.tally.failed - failed
         return await self._finish_sweep()
+
+    async def _require_visible_locks(self, versions: Sequence[ListedVersion]) -> None:
+        """Raises unless the source shows the locks of one of a few `versions`. A single version may be damaged."""
+        *others, last = versions[:: max(1, len(versions) // LOCK_SAMPLES)]
+        for version in others:
+            with suppress(DwError):
+                return await self._remote.require_visible_locks(version)
+        return await self._remote.require_visible_locks(last)
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
@@ -144,18 +162,18 @@ class VersionSweep(Sweep):
             copied=self.tally.copied + len(copied),
             copied_bytes=self.tally.copied_bytes + sum(copy.source.size for copy in copied),
         )
-        await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
+        await self._report_page()
 
     def _check_version_count(self, key: str, source: Sequence[object], target: Sequence[object]) -> bool:
         if not (fits := max(len(source), len(target)) <= IMPORTED_VERSIONS_MAX):
-            self._failures.append(FailedObject(key=key, why=f"it has over {IMPORTED_VERSIONS_MAX:,} versions"))
+            self._failures += [FailedObject(key=key, why=TOO_MANY_VERSIONS)] * len(source)
         return fits
 
     def _must_keep_target(self, copy: VersionCopy, *, is_versioned: bool) -> bool:
         """Returns whether a client has written a newer null version that must not be replaced."""
-        if (row := copy.there) is None or not _is_client_write(row) or self._is_final:
+        if (row := copy.there) is None or not is_client_write(row) or self._is_final:
             return False
-        return _is_newer_than_source(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
+        return is_newer_than_source(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _reject_conflicts(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
@@ -168,13 +186,13 @@ class VersionSweep(Sweep):
         refused: list[VersionCopy] = []
         in_use = self._options.in_use
         for copy in missing:
-            if (row := copy.there) is not None and _is_client_write(row):
+            if (row := copy.there) is not None and is_client_write(row):
                 why = WRITTEN_TWICE if is_versioned or in_use or self._is_final else ""
-                why = WRITTEN_HERE if why and _is_newer_than_source(row, copy) else why
+                why = WRITTEN_HERE if why and is_newer_than_source(row, copy) else why
             elif in_use and copy.source.marker and row is not None and not row.marker:
                 why = DELETED_THERE
             else:
-                is_hiding = rows and _is_client_write(rows[0]) and copy.origin.stamp > rows[0].modified
+                is_hiding = rows and is_client_write(rows[0]) and copy.origin.stamp > rows[0].modified
                 is_latest_refused = refused and refused[0].source.latest
                 why = WRITTEN_TWICE if is_hiding and (in_use or is_latest_refused) else ""
             if why:
@@ -244,17 +262,22 @@ class VersionSweep(Sweep):
             raise Conflict("transfer.other_tags", "it has other tags here than in the source")
         return has_other_tags or lock != row.lock
 
-    async def _prune(self) -> None:
-        """Deletes imported versions that the source no longer has. Raises SafetyRefused transfer.empty_source."""
+    async def _prune(self, *, keeps_last_copies: bool) -> None:
+        """Deletes imported versions that the source no longer has. Raises SafetyRefused transfer.empty_source.
+
+        `keeps_last_copies` spares the keys whose latest version is missing here, as the source may have lost it.
+        """
         after, prefix = "", self._options.prefix
         while page := await read_next_keys(self._own, prefix=prefix, after=after):
             source = await read_key_histories(self._remote, page, prefix=prefix, after=after)
             whole = (key for key in page if len(source[key]) <= IMPORTED_VERSIONS_MAX)
             gone = [rows for key in whole if (rows := find_deleted_at_source(source[key], page[key]))]
+            if keeps_last_copies:
+                gone = [rows for rows in gone if not _lacks_latest(source[rows[0].key], page[rows[0].key])]
             if gone and not await read_next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source_error()
             if self._options.verifies:
-                own = (row for rows in page.values() for row in rows if _is_client_write(row))
+                own = (row for rows in page.values() for row in rows if is_client_write(row))
                 own = (row for row in own if (row.key, row.modified) not in self._reported)
                 self._failures += [_build_failure(row, WRITTEN_HERE) for row in own]
             await for_each_concurrent(gone, self._delete, at_once=VERSIONS_AT_ONCE)
@@ -292,12 +315,16 @@ class VersionSweep(Sweep):
         return replace(self.tally.with_failures(troubles), refused=self.tally.refused + len(troubles) - counted)
 
 
-def _is_client_write(row: ObjectRow | None) -> bool:
+def _lacks_latest(source: Sequence[ListedVersion], target: Sequence[ObjectRow]) -> bool:
+    return bool(source) and not plan_key(source, target)[0].is_copied
+
+
+def is_client_write(row: ObjectRow | None) -> bool:
     """Returns whether a client wrote the version here, as opposed to an import."""
     return row is not None and decode_import_origin(row.headers, row.modified) is None
 
 
-def _is_newer_than_source(row: ObjectRow, copy: VersionCopy) -> bool:
+def is_newer_than_source(row: ObjectRow, copy: VersionCopy) -> bool:
     return is_newer(to_remote_object(object_info(row)), _to_object(copy.source))
 
 

@@ -11,7 +11,7 @@ import itertools
 import re
 from collections import Counter
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.utils import formatdate
 from unittest.mock import AsyncMock
 
@@ -41,6 +41,7 @@ class Version:
     id: str
     data: bytes | None
     unix_ms: int
+    metadata: dict[str, str] = field(default_factory=dict)
 
     @property
     def etag(self):
@@ -113,7 +114,9 @@ class Cloud:
             etag = found and f'"{found.etag}"'
             if (found and "if-none-match" in headers) or headers.get("if-match", etag) != etag:
                 return _error(412, "PreconditionFailed")
-            return web.Response(headers=self._headers(self.store(key, body)))
+            stored = self.store(key, body)
+            stored.metadata = {name: value for name, value in headers.items() if name.lower().startswith("x-amz-meta-")}
+            return web.Response(headers=self._headers(stored))
         if method == "DELETE":
             self._remove(key, query.get("versionId"))
             return web.Response(status=204)
@@ -134,7 +137,7 @@ class Cloud:
 
     def _headers(self, version):
         headers = {"etag": f'"{version.etag}"', "last-modified": formatdate(version.unix_ms / 1000, usegmt=True)}
-        return headers | ({"x-amz-version-id": version.id} if self.versioned else {})
+        return headers | version.metadata | ({"x-amz-version-id": version.id} if self.versioned else {})
 
     def _remove(self, key, version_id):
         if version_id:

@@ -212,7 +212,12 @@ KINDS = (
         name="jobs",
         title="Bucket mirrors and other jobs",
         tables={"jobs": LeftOut(TEMPORARY.reason, "mirrors were running: start them again with `dwctl bucket mirror`")},
-        records={"job.stalls": DERIVED},
+        records={"job.stalls": DERIVED, "mirror.findings": TEMPORARY},
+    ),
+    Kind(
+        name="mirror_targets",
+        title="What bucket mirrors know about their targets",
+        records={"mirror.target": Saved("mirror target", progress=("copied_until_ms", "in_step_ms"))},
     ),
     Kind(
         name="authorities",

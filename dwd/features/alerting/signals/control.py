@@ -22,6 +22,7 @@ from dwd.meta.jobs.core.retries import is_retrying
 from dwd.meta.records import Records
 from dwd.net.pki.renewal import WARN, Alarm
 from dwd.objects.transfer.core.progress import decode_status
+from dwd.objects.transfer.mirrors import Mirror
 
 STALLS_VERSION = gates.SAVED_STALLS
 SAVED_AFTER_MS = 60_000
@@ -55,6 +56,13 @@ def operator_gauges(rows: Iterable[OperatorRow], now_ms: int) -> Values:
             recent and get_operator_expiry_alarm(row, now_ms) is not Alarm.NONE,
             {"operator": row.name},
         )
+
+
+def mirror_gauges(mirrors: Iterable[Mirror]) -> Values:
+    for mirror in mirrors:
+        labels = {"job_id": job_name(mirror.job.job)}
+        yield gauges.MIRROR_FAILED, mirror.troubles, labels
+        yield gauges.MIRROR_FOREIGN_WRITES, mirror.findings.foreign, labels
 
 
 @frozen

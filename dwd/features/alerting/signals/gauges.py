@@ -40,6 +40,20 @@ JOB_STALLED = gauge(
     labels=("job_id", "kind"),
     needed_by=Audience.ON_CALL,
 )
+MIRROR_FAILED = gauge(
+    "dwd.transfer.mirror.failed",
+    "Objects that a bucket mirror cannot copy or delete; reported by the control group leader",
+    "{object}",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
+MIRROR_FOREIGN_WRITES = gauge(
+    "dwd.transfer.mirror.foreign_writes",
+    "Objects that others changed in the target of a paused bucket mirror; reported by the control group leader",
+    "{object}",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
 OPERATOR_OVERDUE = gauge(
     "dwd.operators.certificate.overdue",
     "1 for an operator whose certificate renewal is overdue; reported by the control group leader",
@@ -69,6 +83,8 @@ OF_THE_LEADER = (
     MEMBER_FAILED_OVER,
     VERSIONS,
     JOB_STALLED,
+    MIRROR_FAILED,
+    MIRROR_FOREIGN_WRITES,
     OPERATOR_OVERDUE,
     UPGRADE_HALTED,
     UPGRADE_UNFINALIZED,

@@ -17,6 +17,7 @@ from dwd.features.alerting.signals.gauges import Values
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
+from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.runtime.observability.metrics import Gauge, Label, Reading
 from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
@@ -111,6 +112,7 @@ class StateWatch:
         if topology is not None and context.host.leads(CONTROL_GROUP):
             yield from control.member_gauges(topology, now_ms)
             yield from control.operator_gauges(context.meta.view.operators().operators, now_ms)
+            yield from control.mirror_gauges(list_mirrors(context.meta.view))
             for signals in self._added:
                 yield from signals(context)
             yield from self._stalls.compute_job_gauges(context.jobs.live(), now_ms)

@@ -12,6 +12,7 @@ look like an MD5 but are not one. They are stored with the prefix `W/`, so that 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from enum import Enum
 
@@ -71,6 +72,13 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
     return _parse_mtime_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
 
 
+def read_source_etag(copy: RemoteObject) -> str:
+    """Returns the ETag of a copy's source from its HEAD response. It is empty for other objects, and edited copies."""
+    source_etag = copy.headers.user.get(SOURCE_ETAG, "")
+    is_edited = is_md5_etag(source_etag) and _has_md5_etag(copy) and source_etag != copy.etag
+    return "" if is_edited else source_etag.removeprefix(_WEAK)
+
+
 def _has_md5_etag(info: RemoteObject) -> bool:
     """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
     return info.etag_is_digest and is_md5_etag(info.etag)
@@ -87,14 +95,19 @@ def build_copy_headers(source: RemoteObject, *, modified_unix_ms: int) -> Object
 
     An addition that exceeds the metadata size limit is left out. The ETag takes priority over the time.
     """
-    headers = source.headers
-    user = dict(headers.user)
     only_resembles_md5 = is_md5_etag(source.etag) and not source.etag_is_digest
     additions = {SOURCE_ETAG: _WEAK + source.etag if only_resembles_md5 else source.etag}
-    if MODIFIED not in user:
+    if MODIFIED not in source.headers.user:
         additions[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"
+    headers = add_user_metadata(source.headers, additions)
+    return replace(headers, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)
+
+
+def add_user_metadata(headers: ObjectHeaders, additions: Mapping[str, str]) -> ObjectHeaders:
+    """Returns the headers with those of the `additions` that fit into the metadata size limit, in their order."""
+    user = dict(headers.user)
     for name, value in additions.items():
         added = {**user, name: value}
         if sum(len(n.encode()) + len(v.encode()) for n, v in added.items()) <= USER_METADATA_BYTES_MAX:
             user = added
-    return replace(headers, user=user, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)
+    return replace(headers, user=user)

@@ -390,13 +390,13 @@ async def test_forced_import_names_a_damaged_object_and_leaves_no_parts(sides: T
     await put_in_parts(sides.far, "k", [b"1"])
     sides.far.failures["k"] = [Unavailable("remote.cut_off", "cut")]
     job = await carry_out(ImportKind(sides), {**ARGUMENTS, "best_effort": "yes"})
-    assert job.result == "1 of 1 objects were not copied: 'k': cut; the copy is incomplete"
+    assert job.result.startswith("1 of 1 objects were not copied: 'k': cut; the copy is incomplete; list them")
     assert (len(sides.far.reads), sides.ours._buckets["dst"].uploads) == (2 * TRIES, {})
 
 
-async def test_import_waits_for_a_named_object_that_a_mirror_leaves_to_its_next_pass(sides: TwoSides) -> None:
+async def test_import_waits_after_an_unknown_error_that_a_mirror_leaves_to_its_next_pass(sides: TwoSides) -> None:
     await fill(sides.far, {"k": b"1", "z": b"2"})
-    sides.far.failures["k"] = [Unavailable("blocks.unreadable", "a device is down")]
+    sides.far.failures["k"] = [Unavailable("blocks.no_devices", "a device is down")]
     job = SoloJob(await ImportKind(sides).plan(ARGUMENTS, force=False), ARGUMENTS)
     tally = await Sweep(job, sides.far, sides.near, decode(b""), replaces_newer=True, is_mirror=True).run()
     assert (tally.copied, [failure.key for failure in tally.troubles]) == (1, ["k"])

@@ -21,6 +21,7 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials
+from dwd.objects.s3client.executor import RequestExecutor
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer import histories
 from dwd.objects.transfer.bucket_pair import BucketOpener
@@ -33,9 +34,11 @@ from dwd.runtime.clock import SystemRng
 from tests.contract.remote_bucket_contract import Given
 from tests.support.fakes.iam import Client, World, policy, serving
 from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.fakes.mirror_site import list_all
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.solo_job import carry_out
 
+ARGUMENTS = {"remote": "r", "there": "old", "here": "new", "versions": "yes"}
 LONG_AGO_MS = 1_600_000_000_000
 SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=1)
 
@@ -49,15 +52,19 @@ class Site:
     server: Server
     keys: Keys
 
-    async def run(self, target: str = "new", **more: str) -> str:
+    def build_kind(self) -> ImportKind:
         async def bucket(_remote: str, name: str) -> HttpBucket:
             return HttpBucket(self.server, FixedCredentials(self.keys), ServerAddress(endpoint=self.world.url), name)
 
         node, remotes = self.world.node, SimpleNamespace(bucket=bucket)
-        kind = ImportKind(BucketOpener(objects=node.service, remotes=remotes, clock=CLOCK, context=node.context))
-        return (
-            await carry_out(kind, {"remote": "r", "there": "old", "here": target, "versions": "yes", **more})
-        ).result
+        return ImportKind(BucketOpener(objects=node.service, remotes=remotes, clock=CLOCK, context=node.context))
+
+    async def run(self, target: str = "new", **more: str) -> str:
+        return (await carry_out(self.build_kind(), {**ARGUMENTS, "here": target, **more})).result
+
+    async def differences(self, **more: str) -> set[tuple[str, str, str]]:
+        found = await list_all(self.build_kind(), {**ARGUMENTS, **more})
+        return {(entry.key, entry.version, entry.kind) for entry in found}
 
     async def foreign(self, key: str, body: bytes | None, at_ms: int) -> str:
         """Gives the source a version or a delete marker with a UUID, as MinIO has them."""
@@ -134,6 +141,8 @@ async def test_later_changes_follow_but_no_lock_is_weakened_and_no_own_write_del
         f"'b': version {versions[1]}: the source no longer lists it, but the version is locked" in raised.value.message
     )
     assert f"'a': version {own['VersionId']}: it was written here" in raised.value.message
+    assert "2 identical, 0 missing or different, and 2 more only in the target" in raised.value.hint
+    assert await site.differences(delete="yes") == {("a", own["VersionId"], "extra"), ("b", versions[1], "extra")}
     await site.run(delete="yes", best_effort="yes")
     assert (await site.s3.call("head_object", Bucket="new", Key="a"))["VersionId"] == own["VersionId"]
     assert len(await site.state("new")) == 4
@@ -145,7 +154,33 @@ async def test_legal_hold_that_the_source_lacks_stays(site: Site) -> None:
     await site.s3.call("put_object_legal_hold", **named, LegalHold={"Status": "ON"})
     with pytest.raises(Conflict, match="it has a legal hold here"):
         await site.run()
+    assert await site.differences() == {("a", named["VersionId"], "differs")}
     assert await site.s3.code("delete_object", **named) == "AccessDenied"
+
+
+async def test_unreadable_version_is_listed_and_costs_no_copy_of_its_key(site: Site, monkeypatch) -> None:
+    expired = await site.foreign("a", b"good", LONG_AGO_MS)
+    await site.run()
+    damaged = await site.foreign("a", b"damaged", LONG_AGO_MS + 1)
+    await site.s3.call("delete_object", Bucket="old", Key="a", VersionId=expired)
+    await site.foreign("z", b"fine", LONG_AGO_MS)
+
+    def refuse_first_key(method: Any) -> Any:
+        async def call(executor: RequestExecutor, request: Any) -> Any:
+            if request.key == "a" and f"'{expired}'" not in repr(vars(executor)):
+                raise PermissionDenied("remote.denied", "no")
+            return await method(executor, request)
+
+        return call
+
+    for name in ("ask", "open"):
+        monkeypatch.setattr(RequestExecutor, name, refuse_first_key(getattr(RequestExecutor, name)))
+    with pytest.raises(Conflict, match="1 version differs: 'a'") as raised:
+        await site.run(delete="yes")
+    assert raised.value.hint.startswith("2 versions in the source: 1 identical, 1 missing or different;")
+    assert await site.differences() == {("a", damaged, "missing")}
+    for key, body in (("a", b"good"), ("z", b"fine")):
+        assert (await site.s3.call("get_object", Bucket="new", Key=key))["Body"].read() == body
 
 
 async def test_legal_hold_that_is_placed_during_an_import_stays(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

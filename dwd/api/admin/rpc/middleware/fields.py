@@ -30,9 +30,9 @@ AUDITED = frozenset(
 )
 AUDITED_ARGUMENTS = frozenset(
     """
-    accounts at authority backup bucket convert criticality delete device drain drill every fallback from full group
-    here instant node operators_minutes outward pace pages policy prefix profile rate reason region remote replace
-    repo return sample seed serve shard speed successor there tier to to_bucket versions zone
+    accounts at authority backup bucket convert criticality delete device drain drill every fallback foreign_writes
+    from full group here instant node operators_minutes outward pace pages policy prefix profile rate reason region
+    remote replace repo return sample seed serve shard speed successor there tier to to_bucket versions zone
     """.split()  # noqa: SIM905 - a list would take a line for each
 )
 """The job arguments that may be logged.

@@ -1,0 +1,113 @@
+"""Tells a mirror's own copies from what others wrote to its target, which is called a foreign write.
+
+A mirror marks each copy with the user metadata MARK. The mark holds the time of the source object, and a checksum of
+its key, size and ETag. So a copy is recognized even if its upload was never acknowledged. An object that a client made
+from a copy is not, although it may have inherited the metadata.
+
+An object without a valid mark is foreign, unless the target already held it when the mirror last accepted its contents.
+
+Invariant: a time of the target's clock is compared only with other times of that clock, or with a margin of
+CLOCK_SKEW_MS_MAX.
+"""
+
+from __future__ import annotations
+
+import zlib
+from dataclasses import replace
+
+from dwd.base.frozen import frozen
+from dwd.base.numbers import parse_number
+from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.transfer.core.comparison import add_user_metadata, read_source_etag
+from dwd.objects.transfer.core.differences import DifferenceKind
+from dwd.objects.values import ObjectHeaders
+
+MARK = "dwd-mirror"
+CLOCK_SKEW_MS_MAX = 15 * 60_000
+"""The largest difference between two clocks at which S3 servers accept signed requests."""
+COMMIT_MS_MAX = 1_000
+"""How much later than its timestamp a local object may first appear in a listing."""
+
+
+@frozen
+class TargetHistory:
+    """What a mirror knows about its target. Times are Unix milliseconds."""
+
+    job: int = 0
+    accepted_ms: int = 0
+    """The target's time of the newest object that the mirror has accepted as its own to replace."""
+    protected_from_ms: int = 0
+    protected_until_ms: int = -1
+    """The target's times of foreign objects that were no obstacle so far, because the source lacks their keys."""
+    copied_until_ms: int = 0
+    """The source's time of the newest object that the mirror may have copied. It is stored before the copy starts.
+
+    A later mark shows that the cluster went back to an earlier state, so the copy may be the only one.
+    """
+    in_step_ms: int = 0
+    """The source's time at which the mirror was last in sync before its latest interruption, or 0."""
+    has_unmarked_copies: bool = False
+    """Whether release 1.4, which sets no mark, may have made copies after `accepted_ms`."""
+    is_restored: bool = False
+    """Whether the history comes from a backup, and the target has not been accepted since."""
+    deletes: bool = False
+
+    def needs_lookup(self, target: RemoteObject, *, after_interruption: bool = True) -> bool:
+        """Returns whether the target's listing entry could be that of a foreign write."""
+        if self.is_protected(target):
+            return True
+        return after_interruption and (self.is_restored or target.modified_unix_ms > self.accepted_ms)
+
+    def is_protected(self, target: RemoteObject) -> bool:
+        return self.protected_from_ms <= target.modified_unix_ms <= self.protected_until_ms
+
+    def judge_write(self, source: RemoteObject | None, target: RemoteObject) -> DifferenceKind | None:
+        """Returns the kind of foreign write, or None if the mirror may replace or delete the target's object.
+
+        `target` has the metadata of a HEAD response and the time of a listing, and it differs from `source`.
+        """
+        if source is None and self.is_restored and self.deletes:
+            return DifferenceKind.CREATED_THERE  # the restore may have lacked it, or failed to read it
+        if (copied_ms := read_mark(target)) is None:
+            is_recent = target.modified_unix_ms > self.accepted_ms or self.is_protected(target)
+            is_unmarked_copy = MARK not in target.headers.user and bool(read_source_etag(target))
+            is_foreign = is_recent and not (self.has_unmarked_copies and is_unmarked_copy)
+        elif self.is_restored:
+            is_foreign = source is not None and copied_ms > source.modified_unix_ms
+        else:
+            is_foreign = copied_ms > self.copied_until_ms
+        if not is_foreign:
+            return None
+        if source is None:
+            return DifferenceKind.CREATED_THERE
+        is_changed_here = self._is_changed_here(source, target, copied_ms)
+        return DifferenceKind.CHANGED_BOTH if is_changed_here else DifferenceKind.OVERWRITTEN_THERE
+
+    def was_copied(self, source: RemoteObject) -> bool:
+        """Returns whether the object is older than the last complete pass, which has then probably copied it."""
+        return source.modified_unix_ms < self.in_step_ms - COMMIT_MS_MAX
+
+    def _is_changed_here(self, source: RemoteObject, target: RemoteObject, copied_ms: int | None) -> bool:
+        """Returns whether the source may hold a write that the mirror has not copied."""
+        if copied_ms is not None:
+            return source.modified_unix_ms >= copied_ms
+        if self.is_restored:
+            return source.modified_unix_ms > target.modified_unix_ms - CLOCK_SKEW_MS_MAX
+        return not self.was_copied(source)
+
+
+def add_mark(headers: ObjectHeaders, source: RemoteObject) -> ObjectHeaders:
+    """Returns the headers of a copy with the mirror's mark, if the metadata has room for it."""
+    unmarked = replace(headers, user={name: value for name, value in headers.user.items() if name != MARK})
+    return add_user_metadata(unmarked, {MARK: f"{source.modified_unix_ms}-{_compute_checksum(source, source.etag)}"})
+
+
+def read_mark(target: RemoteObject) -> int | None:
+    """Returns the source time in the mark of a HEAD response, or None unless the object is a mirror's intact copy."""
+    copied_ms, _, checksum = target.headers.user.get(MARK, "").partition("-")
+    etag = read_source_etag(target)
+    return parse_number(copied_ms) if etag and checksum == _compute_checksum(target, etag) else None
+
+
+def _compute_checksum(entry: RemoteObject, etag: str) -> str:
+    return f"{zlib.crc32(f'{entry.size} {etag} {entry.key}'.encode('utf-8', 'surrogatepass')):08x}"

@@ -1,0 +1,132 @@
+"""Imports, copies and mirrors go on past objects that cannot be read, and list all of them."""
+
+from __future__ import annotations
+
+from unittest.mock import AsyncMock
+
+import pytest
+
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.ids import JobId
+from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
+from dwd.objects.transfer import differences, lookup
+from dwd.objects.transfer.core.progress import decode
+from dwd.objects.transfer.import_job import ImportKind
+from dwd.objects.transfer.mirror_job import prune_target
+from dwd.objects.transfer.own_bucket import OwnBucket
+from tests.support.fakes.cloud import serve_cloud
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.mirror_site import PAIR, list_all
+from tests.support.fakes.solo_job import SoloJob, carry_out
+from tests.support.fakes.two_sides import TwoSides, fill, held
+from tests.unit.objects.transfer.test_copy_job import ARGUMENTS as COPY_ARGUMENTS
+from tests.unit.objects.transfer.test_copy_job import Here
+
+BROKEN = Unavailable("remote.internal_error", "the server returned InternalError")
+
+
+@pytest.fixture
+async def sides() -> TwoSides:
+    return await TwoSides(ManualClock()).open()
+
+
+async def test_counts_add_up_and_every_missing_object_is_listed(sides, monkeypatch) -> None:
+    monkeypatch.setattr(differences, "PAGE_DIFFERENCES_MAX", 7)
+    monkeypatch.setattr("dwd.objects.transfer.sweep.TROUBLES_MAX", 5)
+    lost = [f"{'long/' * 30}{number:02}" for number in range(30)]
+    await fill(sides.far, dict.fromkeys([*lost, "newer", "z"], b"source"))
+    sides.clock.advance(10)
+    await fill(sides.near, {"newer": b"ours"})
+    sides.far.failures = {key: [PermissionDenied("remote.denied", "no")] for key in lost}
+    with pytest.raises(Conflict, match="30 of 32 objects were not copied") as caught:
+        await carry_out(ImportKind(sides), PAIR)
+    assert caught.value.hint.startswith(
+        "32 objects in the source: 1 identical, 1 newer in the target, 30 missing or different; "
+        "list them with `dwctl bucket compare j1`"
+    )
+    assert len(f"{caught.value.message}; {caught.value.hint}") <= TEXT_CHARACTERS_MAX
+    listed = [(entry.key, entry.kind) for entry in await list_all(ImportKind(sides), PAIR)]
+    assert listed == [*((key, "missing") for key in lost), ("newer", "newer")]
+    assert set(await held(sides.near)) == {"newer", "z"}
+
+
+@pytest.mark.parametrize("token", ["x", "[]", '[false,"",-1]', '[0,"",0]'])
+async def test_damaged_page_token_is_refused(sides, token) -> None:
+    with pytest.raises(InvalidArgument):
+        await differences.list_differences(await ImportKind(sides).compare(PAIR, JobId(1)), token)
+
+
+@pytest.mark.parametrize("fault", ["status 500", "status 403", "other bytes", "fewer bytes"])
+async def test_good_copy_stays_when_its_replacement_is_damaged(sides, monkeypatch, fault) -> None:
+    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    await fill(sides.near, {"k": b"good"})
+    async with serve_cloud(monkeypatch) as cloud:
+        sides.far, read = cloud.bucket, cloud._read
+        cloud.store("k", b"next")
+        cloud.store("z", b"fine")
+
+        def read_damaged(found, wanted):
+            response = read(found, wanted)
+            if found.data == b"next":
+                response.body = b"nexT" if fault == "other bytes" else b"ne"
+            return response
+
+        cloud._read = read_damaged
+        cloud.fault = lambda _, key: {"status 500": "before", "status 403": "denied"}.get(fault) if key == "k" else None
+        with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'k'"):
+            await carry_out(ImportKind(sides), {**PAIR, "replace": "all"})
+    assert await held(sides.near) == {"k": b"good", "z": b"fine"}
+
+
+@pytest.mark.parametrize("kind", [Corrupt, Unavailable])
+async def test_copy_goes_on_past_an_object_whose_blocks_are_lost(monkeypatch, kind) -> None:
+    here, read = Here(ManualClock()), OwnBucket.open
+
+    async def open_unless_lost(bucket, key, **more):
+        if key == "in/a":
+            raise kind("blocks.unreadable", "only 0 of 1 required fragments are available")
+        return await read(bucket, key, **more)
+
+    monkeypatch.setattr(OwnBucket, "open", open_unless_lost)
+    with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'a'"):
+        await carry_out(here.kind, COPY_ARGUMENTS)
+    assert await held(here.target) == {"out/a": b"9", "out/d/b": b"2", "out/other": b"8"}
+    assert [(entry.key, entry.kind) for entry in await list_all(here.kind, COPY_ARGUMENTS)] == [("a", "differs")]
+
+
+@pytest.mark.parametrize(("copied", "pending"), [(0, 10), (3, 1)])
+async def test_import_waits_while_the_source_lists_objects_but_serves_none(sides, copied, pending) -> None:
+    kind = ImportKind(sides)
+    await fill(sides.far, earlier := {f"a{number}": b"x" for number in range(copied)})
+    await carry_out(kind, PAIR)
+    await fill(sides.far, later := {f"b{number}": b"x" for number in range(pending)})
+    sides.far.failures = {key: [BROKEN] for key in earlier | later}
+    job = SoloJob(await kind.plan(PAIR, force=False), PAIR)
+    with pytest.raises(Unavailable, match="serves none"):
+        await kind.verify(job)
+    sides.far.failures = {}
+    await kind.verify(job)
+    assert await held(sides.near) == earlier | later
+
+
+async def test_many_damaged_objects_are_no_outage_while_others_are_served(sides) -> None:
+    await fill(sides.far, {f"k{number:02}": b"x" for number in range(15)})
+    sides.far.failures = {f"k{number:02}": [BROKEN] for number in range(12)}
+    with pytest.raises(Conflict, match="12 of 15"):
+        await carry_out(ImportKind(sides), PAIR)
+
+
+async def test_mirror_deletes_past_a_key_whose_lookup_fails_outside_the_listing(sides, monkeypatch) -> None:
+    await fill(sides.far, {"a": b"", "damaged": b""})
+    await fill(sides.near, {"damaged": b"good", "gone": b""})
+    find = sides.far.find
+
+    async def find_unless_damaged(key):
+        if key == "damaged":
+            raise BROKEN
+        return await find(key)
+
+    monkeypatch.setattr(lookup, "_merge_listing", AsyncMock(return_value=b""))  # as with a listing in another order
+    monkeypatch.setattr(sides.far, "find", find_unless_damaged)
+    tally = await prune_target(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
+    assert (await held(sides.near), tally.failed) == ({"damaged": b"good"}, 1)
