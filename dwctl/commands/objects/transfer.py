@@ -1,23 +1,29 @@
-"""dwctl bucket import, mirror and mirrors: copy objects between this cluster and other S3 servers."""
+"""dwctl bucket import, mirror, mirrors and compare: copy objects between this cluster and other S3 servers."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, run_job
+from dwctl.key_lists import print_key_list
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import escape_invisible
 from dwd.base.quantities import parse_duration
-from dwd.base.units import format_bytes, format_duration
+from dwd.base.transfer_locations import get_local_location
+from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import remotes_pb2
 
 SCHEME = "s3://"
+PAGE_SECONDS = 300.0
+"""How long the comparison of one page may take. The other server is asked several times for a damaged object."""
 RemoteOption = Annotated[str, typer.Option(help="The remote's name, as set with `dwctl remote add`.")]
 VersionsFlag = Annotated[
     bool, typer.Option("--versions", help="Copy every version and delete marker, with its ID, time, tags and lock.")
@@ -40,6 +46,9 @@ def import_(
     delete: Annotated[
         bool, typer.Option("--delete", help="With --versions, delete imported versions that the source no longer has.")
     ] = False,
+    foreign_writes: Annotated[
+        bool, typer.Option("--foreign-writes", help="Copy only what others wrote to the target of a paused mirror.")
+    ] = False,
 ) -> None:
     """Import a bucket from another S3 server, and verify the copy.
 
@@ -49,6 +58,7 @@ def import_(
     arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
     arguments |= {"versions": "yes" if versions else "", "delete": "yes" if delete else ""}
+    arguments |= {"foreign_writes": "yes" if foreign_writes else ""}
     run_job(client, sink, "bucket.import", drop_empty(**arguments), flags)
 
 
@@ -89,7 +99,7 @@ def mirror(
 
 
 def mirrors(client: Client, sink: Output) -> None:
-    """List mirrors with their lag."""
+    """List mirrors with their lag, and what they found when they last compared their target."""
     entries = client.ask(client.remotes.ListMirrors, client.remotes_pb.ListMirrorsRequest()).mirrors
     columns = (
         "job",
@@ -101,6 +111,8 @@ def mirrors(client: Client, sink: Output) -> None:
         Column(name="size", is_number=True, rank=1),
         Column(name="troubles", is_number=True),
         Column(name="looks again", rank=2),
+        Column(name="health", is_state=True),
+        Column(name="checked", rank=2),
     )
     rows = (
         (
@@ -113,10 +125,44 @@ def mirrors(client: Client, sink: Output) -> None:
             format_bytes(m.bytes),
             f"{m.troubles:,}",
             format_utc(m.next_unix_ms) if m.next_unix_ms else "now",
+            m.health or "-",
+            format_utc(m.checked_unix_ms) if m.checked_unix_ms else "-",
         )
         for m in entries
     )
     sink.table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in entries]})
+    for entry in entries:
+        if entry.waits_for and entry.health != "in sync":
+            sink.note(f"{entry.job} waits for {escape_invisible(entry.waits_for)}")
+
+
+def compare(
+    client: Client,
+    sink: Output,
+    job: Annotated[str, typer.Argument(help="An import, copy or mirror from `dwctl job list --all`, such as j142.")],
+) -> None:
+    """List what an import, copy or mirror has not copied.
+
+    It compares the job's source and target as they are now, and prints each object or version that differs.
+    """
+    info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
+    bucket, prefix = get_local_location(info.arguments)
+    if not bucket:
+        message = f"job {job} is a {info.kind}, not an import, copy or mirror"
+        raise InvalidArgument("transfer.arguments", message, hint="see `dwctl job list --all`")
+
+    def read_page(after: str) -> tuple[Iterable[remotes_pb2.TransferDifference], str]:
+        request = client.remotes_pb.ListTransferDifferencesRequest(job=job, bucket=bucket, prefix=prefix, after=after)
+        page = client.ask(client.remotes.ListTransferDifferences, request, seconds=PAGE_SECONDS)
+        return page.differences, page.next_after
+
+    count = print_key_list(sink, read_page, _describe_difference)
+    sink.note(counted(count, "difference", commas=True) if count else "source and target were compared, and agree")
+
+
+def _describe_difference(entry: remotes_pb2.TransferDifference) -> str:
+    details = (f"version {entry.version}" if entry.version else "", entry.reason)
+    return "  ".join((f"{entry.state:<17} {entry.bucket}/{entry.key}", *filter(None, details)))
 
 
 def parse_url(text: str) -> tuple[str, str]:
@@ -134,7 +180,8 @@ def format_mirror_lag(mirror: remotes_pb2.MirrorInfo) -> str:
 
 
 def register_commands(app: typer.Typer) -> None:
-    """Registers `import`, `mirror` and `mirrors` under `dwctl bucket`."""
+    """Registers `import`, `mirror`, `mirrors` and `compare` under `dwctl bucket`."""
     app.command("import", epilog="Example: dwctl bucket import s3://photos photos --remote minio --dry-run")(import_)
     app.command(epilog="Example: dwctl bucket mirror s3://photos photos --remote minio --every 10m")(mirror)
     app.command(epilog="Example: dwctl bucket mirrors --json")(mirrors)
+    app.command(epilog="Example: dwctl bucket compare j142 --json")(compare)

@@ -358,6 +358,7 @@ BUILT_IN_SERVICES = (
             "ListMirrors": READ,
             "ListRemoteBuckets": READ,
             "ListRemotes": READ,
+            "ListTransferDifferences": Access(roles=CONTENTS, effect=Effect.LIST),
             "RemoveRemote": OPERATE,
             "SetRemote": OPERATE,
         },

@@ -929,6 +929,10 @@ class AdminMethods(ABC):
         'Calls Tokens/ListTokens.'
         return self._call('tokens', 'Tokens', 'ListTokens', {}, changing=False)
 
+    def list_transfer_differences(self, *, job: str | None = None, bucket: str | None = None, prefix: str | None = None, after: str | None = None) -> remotes_pb2.ListTransferDifferencesReply:
+        "Compares the source and the target of an import, copy or mirror job as they are now, and returns a page of what differs. The job may have ended. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.\n\nbucket: The job's bucket in this cluster. For a copy, it is the source.\n\nprefix: The job's prefix in that bucket.\n\nafter: The previous page's `next_after`."
+        return self._call('remotes', 'Remotes', 'ListTransferDifferences', {'job': job, 'bucket': bucket, 'prefix': prefix, 'after': after}, changing=False)
+
     def list_trash_buckets(self, *, after: str | None = None) -> trash_pb2.ListTrashBucketsReply:
         "Returns a page of the buckets, including deleted ones, that have entries in the trash.\n\nafter: The previous page's `next_after`."
         return self._call('trash', 'Trash', 'ListTrashBuckets', {'after': after}, changing=False)

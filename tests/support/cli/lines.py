@@ -44,6 +44,8 @@ RESULT = [
     {"rows": {"data": b'["Oslo",1204.50]\n[null,7.25]\n'}},
     {"summary": {"id": ID, "rows": 2, "scanned_bytes": 5_368_709, "seconds": 0.5}},
 ]
+TRANSFER: dict[str, Any] = {"JobInfo.arguments": {"here": "photos"}, "ListTransferDifferencesReply.next_after": ""}
+TRANSFER |= {"TransferDifference.state": "missing", "TransferDifference.reason": "", "TransferDifference.version": ""}
 QUERIES: dict[str, Any] = {
     "QueryInfo.shape": "select sum(price) from read('?') where day > $day",
     "QueryInfo.node": "n2",
@@ -176,6 +178,7 @@ INSTEAD = (
     Line("trash list photos", {"ListTrashEntriesReply.next_after": "", "TrashEntryInfo.cause": "delete"}),
     Line("trash restore photos --prefix 2026/"),
     Line("trash purge photos passport.jpg"),
+    Line("bucket compare j142", TRANSFER),
     Line("undo photos --since 2h --key DWAKEXAMPLE"),
     Line("undo photos --since 2h --list", {"ListUndoKeysReply.next_after": "", "UndoKey.outcome": "returns"}),
     Line("upgrade history", UPGRADE),

@@ -27,6 +27,8 @@ from dwd.meta.core.control.queries import NEWEST
 from dwd.meta.jobs.time_left import read_seconds_left
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.transfer.mirror_job import MirrorKind
+from dwd.objects.transfer.mirrors import read_mirror
 from dwd.pb.admin.v1 import jobs_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2_grpc
 
@@ -144,7 +146,7 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         done=row.done,
         total=row.total,
         unit=row.plan.unit,
-        blocker=row.blocker,
+        blocker=row.blocker or _explain_pause(context, row),
         result=row.result,
         error_code=row.error_code,
         error=row.error,
@@ -163,6 +165,12 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         over=row.is_finished,
         now_unix_ms=context.clock.unix_ms(),
     )
+
+
+def _explain_pause(context: AdminContext, row: JobRow) -> str:
+    """Returns why a mirror has paused itself. Pausing clears the reason in the job's row."""
+    is_paused_mirror = row.kind == MirrorKind.name and row.state is JobState.PAUSED
+    return read_mirror(context.meta.view, row).describe_foreign_writes() if is_paused_mirror else ""
 
 
 def _read_time_left(row: JobRow) -> float | None:

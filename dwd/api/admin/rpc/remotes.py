@@ -6,11 +6,17 @@ It converts gRPC messages, and delegates the work to `dwd.api.admin.remotes`.
 from __future__ import annotations
 
 from dwd.api.admin import remotes
+from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.base.ids import job_name, stamp_ms
+from dwd.api.admin.scopes import require_job_in_scope
+from dwd.base.errors import InvalidArgument
+from dwd.base.ids import job_name, parse_job_name, stamp_ms
+from dwd.base.transfer_locations import get_local_location
 from dwd.meta.core.control.rows import RemoteRow
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.s3client.core.features import Features
+from dwd.objects.transfer.copy_job import CopyKind
+from dwd.objects.transfer.differences import Compares, list_differences
 from dwd.objects.transfer.mirrors import Mirror, list_mirrors
 from dwd.objects.transfer.remote_features import read_common_features
 from dwd.pb.admin.v1 import remotes_pb2 as pb
@@ -54,6 +60,27 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
             mirrors=[mirror_info(mirror, now) for mirror in list_mirrors(self._context.meta.view)]
         )
 
+    async def ListTransferDifferences(
+        self, request: pb.ListTransferDifferencesRequest, context: Context
+    ) -> pb.ListTransferDifferencesReply:
+        row = await self._context.jobs.get(parse_job_name(request.job), deadline=self._context.deadline())
+        require_job_in_scope(self._context.meta.view, peer_of(context), row)
+        require_job_permission(self._context.role_of(peer_of(context)), row.kind)
+        if not isinstance(kind := await self._context.jobs.load_kind(row.kind), Compares):
+            message = f"job {job_name(row.job)} is a {row.kind}, not an import, copy or mirror"
+            raise InvalidArgument("transfer.arguments", message, hint="see `dwctl job list --all`")
+        arguments = {argument.name: argument.value for argument in row.arguments}
+        bucket, prefix = get_local_location(arguments)
+        if (request.bucket, request.prefix) != (bucket, prefix):  # access checks and the audit log read these
+            raise InvalidArgument("transfer.arguments", f"give the job's bucket {bucket} and its prefix {prefix!r}")
+        differences, token = await list_differences(await kind.compare(arguments, row.job), request.after)
+        root = prefix if row.kind == CopyKind.name else ""
+        entries = (
+            pb.TransferDifference(bucket=bucket, key=root + d.key, version=d.version, state=d.kind, reason=d.reason)
+            for d in differences
+        )
+        return pb.ListTransferDifferencesReply(differences=entries, next_after=token)
+
     async def RemoveRemote(self, request: pb.RemoveRemoteRequest, context: Context) -> pb.RemoveRemoteReply:
         await remotes.remove_remote(self._context, request.name, by=str(peer_of(context)))
         return pb.RemoveRemoteReply()
@@ -92,6 +119,9 @@ def mirror_info(mirror: Mirror, now_ms: int) -> pb.MirrorInfo:
         copied=tally.copied,
         copied_bytes=tally.copied_bytes,
         deleted=tally.deleted,
-        troubles=tally.trouble_count,
-        waits_for=mirror.job.blocker,
+        troubles=mirror.troubles,
+        waits_for=mirror.describe_foreign_writes() or mirror.job.blocker,
+        health=mirror.health,
+        checked_unix_ms=mirror.checked_ms,
+        foreign_writes=mirror.findings.foreign,
     )

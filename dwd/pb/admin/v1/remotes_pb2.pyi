@@ -312,6 +312,9 @@ class MirrorInfo(_message.Message):
     DELETED_FIELD_NUMBER: _builtins.int
     TROUBLES_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
+    HEALTH_FIELD_NUMBER: _builtins.int
+    CHECKED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    FOREIGN_WRITES_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     state: _builtins.str
     """The state of the job, such as "running" or "paused"."""
@@ -332,6 +335,12 @@ class MirrorInfo(_message.Message):
     troubles: _builtins.int
     """The number of objects that could not be copied in the last scan."""
     waits_for: _builtins.str
+    health: _builtins.str
+    """One of "in sync" (as of checked_unix_ms), "incomplete", "foreign writes", or "unknown" while it cannot look."""
+    checked_unix_ms: _builtins.int
+    """When the last complete comparison with the target began."""
+    foreign_writes: _builtins.int
+    """The number of objects that others changed in the target, for which the mirror paused."""
     def __init__(
         self,
         *,
@@ -349,10 +358,13 @@ class MirrorInfo(_message.Message):
         deleted: _builtins.int = ...,
         troubles: _builtins.int = ...,
         waits_for: _builtins.str = ...,
+        health: _builtins.str = ...,
+        checked_unix_ms: _builtins.int = ...,
+        foreign_writes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_lag_seconds", b"_lag_seconds", "lag_seconds", b"lag_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_seconds", b"_lag_seconds", "bytes", b"bytes", "copied", b"copied", "copied_bytes", b"copied_bytes", "deleted", b"deleted", "every_seconds", b"every_seconds", "job", b"job", "lag_seconds", b"lag_seconds", "next_unix_ms", b"next_unix_ms", "objects", b"objects", "source", b"source", "state", b"state", "target", b"target", "troubles", b"troubles", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_lag_seconds", b"_lag_seconds", "bytes", b"bytes", "checked_unix_ms", b"checked_unix_ms", "copied", b"copied", "copied_bytes", b"copied_bytes", "deleted", b"deleted", "every_seconds", b"every_seconds", "foreign_writes", b"foreign_writes", "health", b"health", "job", b"job", "lag_seconds", b"lag_seconds", "next_unix_ms", b"next_unix_ms", "objects", b"objects", "source", b"source", "state", b"state", "target", b"target", "troubles", b"troubles", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__lag_seconds: _TypeAlias = _typing.Literal["lag_seconds"]  # noqa: Y015
     _WhichOneofArgType__lag_seconds: _TypeAlias = _typing.Literal["_lag_seconds", b"_lag_seconds"]  # noqa: Y015
@@ -379,3 +391,96 @@ class ListMirrorsReply(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListMirrorsReply: _TypeAlias = ListMirrorsReply  # noqa: Y015
+
+@_typing.final
+class ListTransferDifferencesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    JOB_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    job: _builtins.str
+    bucket: _builtins.str
+    """The job's bucket in this cluster. For a copy, it is the source."""
+    prefix: _builtins.str
+    """The job's prefix in that bucket."""
+    after: _builtins.str
+    """The previous page's `next_after`."""
+    def __init__(
+        self,
+        *,
+        job: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+        prefix: _builtins.str = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "job", b"job", "prefix", b"prefix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTransferDifferencesRequest: _TypeAlias = ListTransferDifferencesRequest  # noqa: Y015
+
+@_typing.final
+class TransferDifference(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.str
+    version: _builtins.str
+    """The S3 version ID. Empty if the job copies only current objects."""
+    state: _builtins.str
+    """One of missing, differs, newer (in the target) or extra (only in the target). For a mirror that has paused for
+    foreign writes, also created_there, overwritten_there, deleted_there or changed_both.
+    """
+    reason: _builtins.str
+    """Empty if the state says all that is known."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        version: _builtins.str = ...,
+        state: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "reason", b"reason", "state", b"state", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TransferDifference: _TypeAlias = TransferDifference  # noqa: Y015
+
+@_typing.final
+class ListTransferDifferencesReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DIFFERENCES_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    next_after: _builtins.str
+    """Empty on the last page."""
+    @_builtins.property
+    def differences(self) -> _containers.RepeatedCompositeFieldContainer[Global___TransferDifference]:
+        """It may be empty although more pages follow."""
+
+    def __init__(
+        self,
+        *,
+        differences: _abc.Iterable[Global___TransferDifference] | None = ...,
+        next_after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["differences", b"differences", "next_after", b"next_after"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTransferDifferencesReply: _TypeAlias = ListTransferDifferencesReply  # noqa: Y015

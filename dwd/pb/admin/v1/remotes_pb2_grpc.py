@@ -65,6 +65,11 @@ class RemotesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsReply.FromString,
                 _registered_method=True)
+        self.ListTransferDifferences = channel.unary_unary(
+                '/dwd.admin.v1.Remotes/ListTransferDifferences',
+                request_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesReply.FromString,
+                _registered_method=True)
 
 
 class RemotesServicer:
@@ -113,6 +118,14 @@ class RemotesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListTransferDifferences(self, request, context):
+        """Compares the source and the target of an import, copy or mirror job as they are now, and returns a page of what
+        differs. The job may have ended. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_RemotesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -145,6 +158,11 @@ def add_RemotesServicer_to_server(servicer, server):
                     servicer.ListMirrors,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsReply.SerializeToString,
+            ),
+            'ListTransferDifferences': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTransferDifferences,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -310,6 +328,33 @@ class Remotes:
             '/dwd.admin.v1.Remotes/ListMirrors',
             dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_remotes__pb2.ListMirrorsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTransferDifferences(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Remotes/ListTransferDifferences',
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_remotes__pb2.ListTransferDifferencesReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -48,6 +48,10 @@ class RemotesStub:
     GetRemoteBucketPolicy: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.GetRemoteBucketPolicyRequest, _remotes_pb2.RemoteBucketPolicy]
     """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]
+    ListTransferDifferences: _grpc.UnaryUnaryMultiCallable[_remotes_pb2.ListTransferDifferencesRequest, _remotes_pb2.ListTransferDifferencesReply]
+    """Compares the source and the target of an import, copy or mirror job as they are now, and returns a page of what
+    differs. The job may have ended. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.
+    """
 
 @_typing.type_check_only
 class RemotesAsyncStub(RemotesStub):
@@ -67,6 +71,10 @@ class RemotesAsyncStub(RemotesStub):
     GetRemoteBucketPolicy: _aio.UnaryUnaryMultiCallable[_remotes_pb2.GetRemoteBucketPolicyRequest, _remotes_pb2.RemoteBucketPolicy]  # type: ignore[assignment]
     """Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."""
     ListMirrors: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListMirrorsRequest, _remotes_pb2.ListMirrorsReply]  # type: ignore[assignment]
+    ListTransferDifferences: _aio.UnaryUnaryMultiCallable[_remotes_pb2.ListTransferDifferencesRequest, _remotes_pb2.ListTransferDifferencesReply]  # type: ignore[assignment]
+    """Compares the source and the target of an import, copy or mirror job as they are now, and returns a page of what
+    differs. The job may have ended. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.
+    """
 
 class RemotesServicer(metaclass=_abc_1.ABCMeta):
     """Any node can serve these calls."""
@@ -119,5 +127,15 @@ class RemotesServicer(metaclass=_abc_1.ABCMeta):
         request: _remotes_pb2.ListMirrorsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_remotes_pb2.ListMirrorsReply, _abc.Awaitable[_remotes_pb2.ListMirrorsReply]]: ...
+
+    @_abc_1.abstractmethod
+    def ListTransferDifferences(
+        self,
+        request: _remotes_pb2.ListTransferDifferencesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_remotes_pb2.ListTransferDifferencesReply, _abc.Awaitable[_remotes_pb2.ListTransferDifferencesReply]]:
+        """Compares the source and the target of an import, copy or mirror job as they are now, and returns a page of what
+        differs. The job may have ended. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable.
+        """
 
 def add_RemotesServicer_to_server(servicer: RemotesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
