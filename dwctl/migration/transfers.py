@@ -14,6 +14,7 @@ from dwctl.migration.source import Source
 from dwctl.output import Output
 from dwctl.session import Client
 from dwd.base.errors import DwError, OutcomeUnknown
+from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
@@ -25,6 +26,8 @@ MIRRORS_MAX = 40
 A cluster runs at most 64 jobs, and needs some of them for its own work.
 """
 IMPORTS_AT_ONCE = 4
+_INCOMPLETE = "; the copy is incomplete"
+"""The words in the result of an import that succeeded only because of `best_effort`."""
 _CAUSES = {
     "transfer.empty_source": "it is empty in MinIO; if that is right, empty it here with `dwctl bucket empty`",
     "transfer.source_changing": "it is still being written to in MinIO; stop its writers",
@@ -39,6 +42,8 @@ class Transfers:
         self._client, self._sink, self._remote, self._rate = client, sink, source.remote, rate
         self.results: dict[str, str] = {}
         self.failures: dict[str, str] = {}
+        self.incomplete: dict[str, str] = {}
+        """For each bucket whose copy differs from its source, the job that can list the differences."""
 
     def list_source_buckets(self) -> set[str]:
         request = self._client.remotes_pb.ListRemoteBucketsRequest(name=self._remote)
@@ -56,6 +61,7 @@ class Transfers:
         """
         self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
         mirrored, unmirrored = self.list_mirrored_buckets(), []
+        self._check_mirrors(mirrored.intersection(buckets))
         for bucket in self._import_buckets({name: {} for name in buckets if name not in mirrored}):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
@@ -73,6 +79,25 @@ class Transfers:
         """
         self._cancel((job for kind in (MIRROR, IMPORT) for job in self._list_jobs(kind)), {*buckets, *gone})
         yield from self._import_buckets({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
+
+    def recall_incomplete(self, finished: Collection[str]) -> None:
+        """Records which of the `finished` buckets were accepted with differences, as far as their jobs are kept."""
+        unseen = set(finished)
+        for job in self._list_jobs(IMPORT, over=True) if unseen else ():
+            if (bucket := job.arguments["here"]) in unseen and job.state == "done":
+                unseen.remove(bucket)
+                if _INCOMPLETE in job.result:
+                    self.incomplete[bucket] = job.job
+
+    def _check_mirrors(self, buckets: Collection[str]) -> None:
+        """Records the `buckets` whose running mirror lacks versions."""
+        jobs = {job.job: job.arguments["here"] for job in self._list_jobs(MIRROR)} if buckets else {}
+        request = self._client.remotes_pb.ListMirrorsRequest()
+        for mirror in self._client.ask(self._client.remotes.ListMirrors, request).mirrors if jobs else ():
+            if (bucket := jobs.get(mirror.job, "")) in buckets and mirror.troubles:
+                self.incomplete[bucket] = mirror.job
+                why = f"its mirror cannot copy {counted(mirror.troubles, 'version', commas=True)}"
+                (self.results if self._force else self.failures)[bucket] = why
 
     def _cancel(self, jobs: Iterable[jobs_pb2.JobInfo], buckets: Collection[str]) -> None:
         client, running = self._client, [job.job for job in jobs if job.arguments["here"] in buckets]
@@ -99,6 +124,8 @@ class Transfers:
             for bucket, job in started.items():
                 self._sink.note(f"bucket {bucket}: {job}")
                 ended = follow_job(self._client, self._sink, job)
+                if ended.error_code == "transfer.incomplete" or _INCOMPLETE in ended.result:
+                    self.incomplete[bucket] = job
                 if ended.state == "done":
                     self.results[bucket] = ended.result
                     yield bucket
@@ -109,13 +136,13 @@ class Transfers:
         arguments = drop_empty(remote=self._remote, there=bucket, here=bucket, versions="yes", rate=self._rate, **more)
         return start_job(self._client, self._sink, kind, arguments)
 
-    def _list_jobs(self, kind: str) -> Iterator[jobs_pb2.JobInfo]:
+    def _list_jobs(self, kind: str, *, over: bool = False) -> Iterator[jobs_pb2.JobInfo]:
         """Yields the active jobs of this kind that copy all versions of a whole bucket to a bucket with the same name.
 
         These are the jobs that a migration starts. They are matched whichever source server they name, because an
-        overlooked job would keep replacing objects.
+        overlooked job would keep replacing objects. `over` includes finished jobs. The newest comes first.
         """
-        client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind)
+        client, request = self._client, self._client.jobs_pb.ListJobsRequest(kind=kind, over=over)
         while True:
             page = client.ask(client.jobs.ListJobs, request)
             for job in page.jobs:

@@ -357,8 +357,13 @@ def test_finish_through_another_remote_ends_the_mirror_and_force_names_what_diff
     sides.clients()[1].put_object(Bucket="forced", Key="own", Body=b"z")
     sides.node.dwctl(*("second" if one == "minio" else one for one in sides.minio.as_remote()[0])).good()
     finish = (*chosen, "--finish", "--remote=second")
-    assert sides.migrate(*finish).json["error"]["code"] == "migrate.incomplete"
-    assert sides.migrate(*finish, "--force").good().json["buckets"]["forced"].startswith("1 version differs: 'own'")
+    error = sides.migrate(*finish).json["error"]
+    assert (error["code"], "`dwctl bucket compare j" in error["hint"]) == ("migrate.incomplete", True)
+    forced = sides.migrate(*finish, "--force").good().json
+    assert forced["buckets"]["forced"].startswith("1 version differs: 'own'")
+    listed = sides.node.dwctl("bucket", "compare", forced["incomplete"]["forced"]).good().json
+    assert (listed["bucket"], listed["key"], listed["version"], listed["state"]) == ("forced", "own", "null", "extra")
+    assert sides.migrate(*finish).good().json["incomplete"] == forced["incomplete"]
     assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
 
 

@@ -114,13 +114,14 @@ def minio(
         "conflicts": plan.conflicts,
     }
     if options.dry_run or current_invocation().dry_run:
-        sink.print_result({**summary, "buckets": {}}, "\n".join(lines))
+        sink.print_result({**summary, "buckets": {}, "incomplete": {}}, "\n".join(lines))
         sink.note("dry run: nothing was changed")
         return
     for line in lines:
         sink.for_prompt().note(line)
     _require_acceptable_plan(plan, accepts_omissions=options.accept_omissions)
     confirm(f"{_describe_lost_access(plan)}migrate minio: continue?", yes=options.yes)
+    transfers.recall_incomplete(finished - set(due))
     for _, step in plan.steps:
         step()
     advice = (
@@ -129,7 +130,8 @@ def minio(
         else _copy_and_mirror(transfers, due)
     )
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
-    sink.print_result({**summary, "buckets": transfers.results}, "\n".join([*results, advice]))
+    outcome = {"buckets": transfers.results, "incomplete": transfers.incomplete}
+    sink.print_result({**summary, **outcome}, "\n".join([*results, advice]))
 
 
 def _select_buckets(
@@ -159,7 +161,8 @@ def _copy_and_mirror(transfers: Transfers, buckets: list[str]) -> str:
     unmirrored = transfers.copy(buckets, MIRROR_SECONDS)
     _require_no_failed_transfers(transfers)
     limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {join_first_few(unmirrored)}\n"
-    return f"{limit_note if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
+    next_step = "next: stop writing to MinIO, and repeat the command with --finish"
+    return (limit_note if unmirrored else "") + (_describe_incomplete(transfers) or next_step)
 
 
 def _finish_migration(
@@ -170,14 +173,27 @@ def _finish_migration(
             step()
     _require_no_failed_transfers(transfers)
     left = sorted(at_source - finished - transfers.results.keys())
-    done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
+    incomplete = at_source & transfers.incomplete.keys()
+    done = f"{len(at_source) - len(left) - len(incomplete)} of {counted(len(at_source), 'bucket')} finished"
+    done += f"; {len(incomplete)} accepted with differences" if incomplete else ""
     rest = f"; not yet: {join_first_few(left)}" if left else ""
-    return f"{done}{rest}\nwarning: {UNLISTED}\nnext: give their applications the address of this cluster"
+    next_step = _describe_incomplete(transfers) or "next: give their applications the address of this cluster"
+    return f"{done}{rest}\nwarning: {UNLISTED}\n{next_step}"
+
+
+def _describe_incomplete(transfers: Transfers) -> str:
+    """Describes the buckets that --force accepted with differences. Returns an empty string if there are none."""
+    if not transfers.incomplete:
+        return ""
+    lines = [
+        f"INCOMPLETE: bucket {name}; see `dwctl bucket compare {job}`" for name, job in transfers.incomplete.items()
+    ]
+    return "\n".join([*lines, "next: keep MinIO until you have copied these versions, or can do without them"])
 
 
 def _require_no_failed_transfers(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
         message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {join_first_few(failures)}"
-        raise DwError(
-            "migrate.incomplete", message, hint="fix the cause and run it again; --force accepts versions that differ"
-        )
+        commands = ", ".join(f"`dwctl bucket compare {job}` ({name})" for name, job in transfers.incomplete.items())
+        hint = "fix the cause and run it again; --force accepts versions that differ"
+        raise DwError("migrate.incomplete", message, hint=f"{hint}; list them with {commands}" if commands else hint)
