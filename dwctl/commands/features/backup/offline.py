@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections import Counter
-from collections.abc import AsyncIterator, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import NamedTuple, TypeVar
@@ -31,6 +31,10 @@ from dwd.features.backup.repository.earlier_state import EarlierStates, offer_ea
 from dwd.features.backup.repository.identities import new_identity, read_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository
+from dwd.features.backup.repository.salvage.entries import RANGE, MissingEntry, describe_range, describe_version
+from dwd.features.backup.repository.salvage.files import open_despite_damage
+from dwd.features.backup.repository.salvage.reader import SalvageReader
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.repository.targets.locations import open_target
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
@@ -38,6 +42,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.private_files import write_private
 
 A = TypeVar("A")
+Opener = Callable[..., Awaitable[Repository]]
 
 
 def write_identity(file: Path) -> str:
@@ -110,26 +115,23 @@ class Opened:
         return damage
 
     async def list_objects(self, choice: Choice) -> list[str]:
-        async with self._open_for_reading() as repository:
-            async for entry in extraction.current_objects(*await self._load_view(repository, choice), with_data=False):
+        async with self._open_for_reading(open_despite_damage) as repository:
+            view, scope = await self._load_view(SalvageReader(repository), choice)
+            async for entry in extraction.current_objects(view, scope, with_data=False):
                 name, size, modified = entry.name, entry.content.size, format_stamp_time(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
                 self._sink.print_result(document, f"{modified}\t{size}\t{_format_name(name)}")
-        return []
+            return [*map(_format_range, self._list_unknown(view)), *view.doubts]
 
     async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
-        count = size = failed = 0
+        count = size = failed = outdated = 0
         problems, by_disabled_key = [], Counter[str]()
-        async with self._open_for_reading() as repository:
-            view, scope = await self._load_view(repository, choice)
+        async with self._open_for_reading(open_despite_damage) as repository:
+            view, scope = await self._load_view(reader := SalvageReader(repository), choice)
             extraction.create_empty_directory(directory)
-            disabled = await self._read_disabled_keys(Reader(repository), view, required=skip_disabled_keys)
-            damage: dict[VersionName, Corrupt] = {}
-            view.on_damaged_body = damage.__setitem__
+            disabled = await self._read_disabled_keys(reader, view, required=skip_disabled_keys)
             async for entry in extraction.current_objects(view, scope):
                 try:
-                    if entry.name in damage:
-                        raise damage.pop(entry.name)
                     if (key := extraction.named_key_of(entry)) in disabled:
                         by_disabled_key[key] += 1
                         if skip_disabled_keys:
@@ -138,16 +140,20 @@ class Opened:
                 except (Corrupt, PermissionDenied, VersionRefused) as error:
                     failed += 1
                     self._damaged_file = str(error.fields.get("file", self._damaged_file))
+                    extraction.record_missing(directory, describe_version(entry, error.message))
                     if failed <= FINDINGS_MAX:
                         problems.append(f"{_format_name(entry.name)} was not extracted: {error.message}")
                     continue
-                count, size = count + 1, size + entry.content.size
+                count, size, outdated = count + 1, size + entry.content.size, outdated + entry.may_be_outdated
                 if file.parent == directory / extraction.ODD_KEYS:
                     self._sink.note(f"extracted {_format_name(entry.name)} as {file}")
+            for lost in (unknown := self._list_unknown(view)):
+                extraction.record_missing(directory, lost)
+        problems += (*map(_format_range, unknown[:FINDINGS_MAX]), *view.doubts)
         handling = "skipped" if skip_disabled_keys else "included, because --skip-disabled-keys was not passed"
         for key, number in by_disabled_key.items():
             self._sink.note(f"key {key} is disabled: {counted(number, 'object')} encrypted with it {handling}")
-        if choice.bucket and not count + failed:
+        if choice.bucket and not count + failed + len(unknown):
             message = f"{choice.bucket}/{choice.prefix} had no objects to extract at {format_stamp_time(view.stamp)}"
             raise NotFound(
                 "restore.not_in_backup",
@@ -156,8 +162,19 @@ class Opened:
             )
         summary = f"extracted {counted(count, 'object')} ({format_bytes(size)}) to {directory}"
         summary += f"; {failed} failed" if failed else ""
-        self._sink.print_result({"objects": count, "bytes": size, "failed": failed, "troubles": problems}, summary)
+        summary += f"; {outdated} may be outdated" if outdated else ""
+        listing = str(directory / extraction.MISSING_FILE) if failed or unknown else ""
+        summary += f"; {listing} lists what is missing" if listing else ""
+        document = {"objects": count, "bytes": size, "failed": failed, "outdated": outdated, "troubles": problems}
+        self._sink.print_result(document | {"missing_list": listing}, summary)
         return problems
+
+    def _list_unknown(self, view: SalvageView) -> list[MissingEntry]:
+        """Returns the ranges in which objects may be missing or outdated, after the view has been read."""
+        if errors := [*(lost.error for lost in view.losses), *filter(None, [view.later_damage])]:
+            self._damaged_file = str(errors[0].fields.get("file", self._damaged_file))
+        later = [MissingEntry(RANGE, view.describe_later_damage())] if view.later_damage else []
+        return [*map(describe_range, view.losses), *later]
 
     async def verify(self) -> list[str]:
         async with self._open_for_reading() as repository:
@@ -190,12 +207,12 @@ class Opened:
         )
 
     @asynccontextmanager
-    async def _open_for_reading(self) -> AsyncIterator[Repository]:
+    async def _open_for_reading(self, open_: Opener = open_repository) -> AsyncIterator[Repository]:
         """Yields the open backup repository, and afterward warns if it changed meanwhile or has hidden files.
 
         Readers take no lock, so the cluster may delete expired backups at the same time.
         """
-        async with _open_repository(self._location, self._identity) as (repository, earlier):
+        async with _open_repository(self._location, self._identity, open_) as (repository, earlier):
             generation = repository.config.generation
 
             async def warn_if_changed() -> None:
@@ -224,8 +241,8 @@ class Opened:
             self._sink.note(f"cannot determine which named keys are disabled: {error.message}")
             return set()
 
-    async def _load_view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
-        reader, scope = Reader(repository), Scope(bucket=choice.bucket, prefix=choice.prefix)
+    async def _load_view(self, reader: SalvageReader, choice: Choice) -> tuple[SalvageView, Scope]:
+        scope = Scope(bucket=choice.bucket, prefix=choice.prefix)
         if choice.backup:
             view = await reader.view(await reader.manifest(choice.backup))
         else:
@@ -263,13 +280,15 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
 
 
 @asynccontextmanager
-async def _open_repository(location: str, identity: Path) -> AsyncIterator[tuple[Repository, EarlierStates]]:
+async def _open_repository(
+    location: str, identity: Path, open_: Opener = open_repository
+) -> AsyncIterator[tuple[Repository, EarlierStates]]:
     async with open_target(location) as target:
         key, scratch = read_identity(identity), Path(tempfile.gettempdir())
         earlier = EarlierStates(location=location, target=target, key=key, scratch=scratch, clock=SystemClock())
         async with offer_earlier_state(earlier.advise):
             try:
-                repository = await open_repository(target, key, scratch=scratch)
+                repository = await open_(target, key, scratch=scratch)
             except NotFound as error:
                 if error.code != "repository.none":
                     raise
@@ -282,3 +301,8 @@ async def _open_repository(location: str, identity: Path) -> AsyncIterator[tuple
 def _format_name(name: VersionName) -> str:
     """Formats an object's name without terminal control characters."""
     return escape_invisible(f"{name.bucket}/{name.key}")
+
+
+def _format_range(lost: MissingEntry) -> str:
+    keys = f" from {lost.bucket}/{lost.key} to {lost.last_bucket}/{lost.last_key}" if lost.bucket else ""
+    return escape_invisible(f"objects{keys} may be missing or outdated: {lost.reason}")

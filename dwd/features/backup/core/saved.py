@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+from dwd.base.errors import DwError
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content
@@ -83,10 +84,14 @@ class SavedVersion:
     versioned: bool = False
     inline: bytes | None = field(default=None, repr=False)
     blocks: tuple[SavedBlock, ...] = ()
+    damage: DwError | None = field(default=None, compare=False, repr=False)
+    """Why the repository cannot supply the inline data that was saved. Only readers set it."""
+    may_be_outdated: bool = field(default=False, compare=False, repr=False)
+    """Whether a damaged file may have replaced or removed the version. Only readers set it."""
 
     @property
     def lacks_data(self) -> bool:
-        """Whether only the version's metadata was saved, because the cluster could not read its data."""
+        """Whether only the version's metadata is there: the cluster could not read its data, or `damage` is set."""
         return self.content.size > 0 and self.inline is None and not self.blocks
 
 

@@ -2,7 +2,7 @@
 
 An object is written to `<bucket>/<key>`. If that path is unsafe or already taken, the object is written to
 `_keys/<digest>` instead, where the digest is the SHA-256 of `<bucket>/<key>`. The original path is then stored in
-`_keys/<digest>.key`.
+`_keys/<digest>.key`. What cannot be extracted is listed in `_missing.jsonl`.
 
 Invariant: the output directory starts empty, and no symbolic link is created in it. A path without ".." therefore
 cannot lead out of it.
@@ -11,6 +11,7 @@ cannot lead out of it.
 from __future__ import annotations
 
 import hashlib
+import json
 import tempfile
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -21,6 +22,7 @@ from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.versions import is_hidden_version
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.reader import Reader, read_named_key_states
+from dwd.features.backup.repository.salvage.entries import MissingEntry
 from dwd.features.backup.repository.view import View
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.data_keys import Scheme, decode_key_envelope, stream_cipher
@@ -30,6 +32,7 @@ from dwd.runtime.private_files import PRIVATE_DIRECTORY
 from dwd.runtime.system_errors import translate_os_error
 
 ODD_KEYS = "_keys"
+MISSING_FILE = "_missing.jsonl"
 DEPTH_MAX = 100
 
 
@@ -53,6 +56,8 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
 
     Raises Corrupt, or PermissionDenied if the data is encrypted with a customer-provided key (SSE-C).
     """
+    if version.damage:
+        raise version.damage.with_traceback(None)
     if version.lacks_data:
         raise Corrupt("backup.incomplete", "its data was unreadable at backup time", hint="try another backup")
     sealing = decode_key_envelope(version.content.sealing)
@@ -71,7 +76,8 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
     if version.inline is not None:
         yield unpack(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
-        yield unpack(await view.read_block(block), block.packing, block.plain or block.length, block.within, block.salt)
+        data = await view.read_block(block, version)
+        yield unpack(data, block.packing, block.plain or block.length, block.within, block.salt)
 
 
 async def read_disabled_keys(reader: Reader, view: View) -> set[str]:
@@ -109,6 +115,15 @@ async def extract(view: View, version: SavedVersion, directory: Path) -> Path:
                 if stream.tell() != version.content.size:
                     raise Corrupt("backup.wrong_size", "the total size of its blocks does not match the object size")
             return _move_into_place(draft, directory, version.name)
+    except OSError as error:
+        raise translate_os_error(error, f"writing to {directory}") from error
+
+
+def record_missing(directory: Path, entry: MissingEntry) -> None:
+    """Adds a line to the list of what was not extracted. Raises StorageFailed."""
+    try:
+        with (directory / MISSING_FILE).open("a", encoding="ascii") as stream:
+            stream.write(json.dumps(entry._asdict()) + "\n")
     except OSError as error:
         raise translate_os_error(error, f"writing to {directory}") from error
 

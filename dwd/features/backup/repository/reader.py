@@ -29,7 +29,7 @@ from dwd.features.backup.repository.archive import (
     is_archive_pruned,
     load_segments,
 )
-from dwd.features.backup.repository.chain import read_chain, read_manifest_or_stub
+from dwd.features.backup.repository.chain import Chain, read_chain, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.nodes import ROOT, Root, merkle_root_of
 from dwd.features.backup.repository.core.placed_rows import decode_placed_row
@@ -43,18 +43,20 @@ from dwd.features.backup.repository.view import View
 from dwd.meta.core.control.rows import Standing
 
 _HINT = "run `dwctl backup list` to see what can be restored"
-_END_HINT = f"an idle archive advances only every five minutes; pass `--at latest` for its newest state, or {_HINT}"
+END_HINT = f"an idle archive advances only every five minutes; pass `--at latest` for its newest state, or {_HINT}"
 
 
 class Reader:
     """Reads a repository, whichever cluster owns it. An empty `policy` argument matches every backup policy."""
+
+    _tolerates_damage = False
 
     def __init__(self, repository: Repository) -> None:
         self.repository = repository
 
     async def manifests(self, policy: str = "") -> list[Manifest]:
         """Returns the intact backups, oldest first. `read_chain` reports the damaged ones."""
-        return _filter_manifests((await read_chain(self.repository, stubs=False)).manifests, policy, None)
+        return _filter_manifests((await self._read_chain()).manifests, policy, None)
 
     async def manifest(self, backup: str) -> Manifest:
         """Returns the backup with an id such as b17. Raises NotFound, and Corrupt if it was lost."""
@@ -77,7 +79,7 @@ class Reader:
         windows: list[Window] = []
         for index, manifest in enumerate(manifests, 1):
             following = [backup.cut for backup in manifests[index : index + 1] if backup.policy == manifest.policy]
-            last, _ = await find_archive_end(self.repository, manifest, min(following, default=FOR_EVER))
+            last, _ = await self.find_end(manifest, min(following, default=FOR_EVER))
             window = Window(policy=manifest.policy, scope=manifest.scope, first=manifest.cut, last=last)
             if windows and (windows[-1].policy, windows[-1].scope, windows[-1].last) == (
                 window.policy,
@@ -127,12 +129,7 @@ class Reader:
         Raises NotFound repository.not_covered, and Corrupt.
         """
         stamp = manifest.cut if stamp is None else stamp
-        if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
-            raise _make_not_covered_error(f"backup {manifest.id} was taken at {_format_stamp(manifest.cut)}")
-        if stamp > manifest.cut and await is_archive_pruned(self.repository, manifest):
-            raise _make_not_covered_error(
-                f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned"
-            )
+        await self._require_archive(manifest, stamp)
         tree, changes = await self.read_top(manifest), Spool(self.repository.scratch)
         packs, control, named = set(tree.packs if isinstance(tree, Tree) else ()), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
@@ -146,8 +143,8 @@ class Reader:
                     await changes.put(row for row in rows if manifest.cut < row[0] <= stamp)
                 if walk.covered < stamp:
                     whose = f" of shard {start.shard}" if start.shard else ""
-                    raise walk.hole or _make_not_covered_error(
-                        f"the archive{whose} ends at {_format_stamp(walk.covered)}", _END_HINT
+                    raise walk.hole or make_not_covered_error(
+                        f"the archive{whose} ends at {format_stamp(walk.covered)}", END_HINT
                     )
             control = await find_control_paths(self.repository, manifest, stamp, named)
         return View(
@@ -165,7 +162,7 @@ class Reader:
         """
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))
-        chain = await read_chain(self.repository, stubs=False)
+        chain = await self._read_chain()
         earlier = [
             backup for backup in _filter_preferring_whole_cluster(chain.manifests, policy, scope) if backup.cut <= stamp
         ]
@@ -177,34 +174,53 @@ class Reader:
                 errors.append(error)
         if stamp_ms(Stamp(stamp + 1)) > stamp_ms(stamp):
             for manifest in _newest_per_policy(earlier):
-                end, holes = await find_archive_end(self.repository, manifest, stamp)
+                end, holes = await self.find_end(manifest, stamp)
                 if end < stamp and stamp_ms(end) == stamp_ms(stamp) and not holes:
                     return await self.view(manifest, end)
-        raise next(iter([*errors, *chain.damage]), _make_not_covered_error("no backup of this scope is old enough"))
+        raise next(iter([*errors, *chain.damage]), make_not_covered_error("no backup of this scope is old enough"))
 
     async def latest(self, *, policy: str = "", scope: Scope | None = None) -> tuple[Manifest, Stamp]:
         """Returns the manifest and stamp of the newest restorable state.
 
         Raises NotFound, and Corrupt if damage may hide a newer state.
         """
-        chain = await read_chain(self.repository, stubs=False)
+        chain = await self._read_chain()
         candidates = _newest_per_policy(_filter_preferring_whole_cluster(chain.manifests, policy, scope))
-        sound, newest = (
-            {backup.number for backup in chain.manifests},
-            max((backup.number for backup in candidates), default=0),
-        )
-        for error in chain.damage:
-            if (number := parse_path_number(str(error.fields.get("file", "")))) > newest and number not in sound:
-                raise error
+        damage = find_later_damage(chain, max((backup.number for backup in candidates), default=0))
+        if damage and not (candidates and self._tolerates_damage):
+            raise damage
         if not candidates:
             raise NotFound("repository.no_such_backup", "the repository has no backup of this scope", hint=_HINT)
-        reaches = [(backup, *await find_archive_end(self.repository, backup)) for backup in candidates]
+        reaches = [(backup, *await self.find_end(backup)) for backup in candidates]
         manifest, stamp, holes = max(reaches, key=lambda entry: entry[1])
-        if holes:
-            earlier = f"a time before {_format_stamp(stamp)} or to backup {manifest.id}"
+        if holes and not self._tolerates_damage:
+            earlier = f"a time before {format_stamp(stamp)} or to backup {manifest.id}"
             holes[0].hint = f"recover the file from a copy, or restore to {earlier}"
             raise holes[0]
         return manifest, stamp
+
+    async def find_end(self, manifest: Manifest, until: Stamp = FOR_EVER) -> tuple[Stamp, list[Corrupt]]:
+        """Returns the latest stamp, at most `until`, for which `view` opens, and the damage that hides later ones."""
+        return await find_archive_end(self.repository, manifest, until)
+
+    async def _read_chain(self) -> Chain:
+        return await read_chain(self.repository, stubs=False)
+
+    async def _require_archive(self, manifest: Manifest, stamp: Stamp) -> None:
+        """Raises NotFound if the backup has no archive that could lead to this stamp."""
+        if stamp < manifest.cut or (stamp > manifest.cut and not manifest.positions):
+            raise make_not_covered_error(f"backup {manifest.id} was taken at {format_stamp(manifest.cut)}")
+        if stamp > manifest.cut and await is_archive_pruned(self.repository, manifest):
+            raise make_not_covered_error(
+                f"the changes after backup {manifest.id} ({format_stamp(manifest.cut)}) were pruned"
+            )
+
+
+def find_later_damage(chain: Chain, number: int) -> DwError | None:
+    """Returns the error of a manifest that cannot be read and is newer than the backup with this number."""
+    sound = {backup.number for backup in chain.manifests}
+    numbered = ((parse_path_number(str(error.fields.get("file", ""))), error) for error in chain.damage)
+    return next((error for own, error in numbered if own > number and own not in sound), None)
 
 
 async def read_named_key_states(reader: Reader, manifest: Manifest) -> dict[str, Standing]:
@@ -248,9 +264,11 @@ def _newest_per_policy(manifests: Sequence[Manifest]) -> list[Manifest]:
     return sorted({backup.policy: backup for backup in manifests}.values(), key=lambda backup: -backup.cut)
 
 
-def _make_not_covered_error(why: str, hint: str = _HINT) -> NotFound:
+def make_not_covered_error(why: str, hint: str = _HINT) -> NotFound:
+    """Returns the error for a time of which the repository has no state."""
     return NotFound("repository.not_covered", f"cannot restore to that time: {why}", hint=hint)
 
 
-def _format_stamp(stamp: Stamp) -> str:
+def format_stamp(stamp: Stamp) -> str:
+    """Formats a stamp as a time in UTC."""
     return format_instant(stamp_ms(stamp))

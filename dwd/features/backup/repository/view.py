@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_left
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -16,11 +16,12 @@ from dwd.base.units import KIB, MIB
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, Span, VersionName
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error
-from dwd.features.backup.repository.core.nodes import Root
+from dwd.features.backup.repository.core.nodes import Partition, Root, Run
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
 from dwd.features.backup.repository.core.placed_rows import decode_place, decode_placed_row, object_size, weigh
 from dwd.features.backup.repository.core.ranges import group_nearby
 from dwd.features.backup.repository.core.rows import Row, decode_sort_key, sort_key, sort_prefix
+from dwd.features.backup.repository.core.run_files import PageEntry
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.merge import merge_changes
@@ -66,9 +67,9 @@ class View:
         self._packs = packs
         self._control_paths = control_paths
         self._recent_pages: list[Page] = []
-        self.on_damaged_body: Callable[[VersionName, Corrupt], None] | None = None
-        """If set, it is told of each damaged inline body, and the version is yielded without data."""
         self._index_lock = asyncio.Lock()
+        self._failed_searches: dict[frozenset[str], DwError] = {}
+        """The errors of searches through the packs, by the damaged packs that caused them. Each is made only once."""
 
     async def control(self) -> bytes:
         """Returns the newest control state saved at or before the stamp."""
@@ -106,9 +107,9 @@ class View:
 
     async def spans(self) -> AsyncIterator[Span]:
         """Divides the backup into small ranges, in order, without reading its versions. The counts may be estimates."""
-        async for partition in self._reader.iter_partitions(self._top, b"", END):
+        async for partition in self._iter_partitions(b"", END):
             totals = partition.totals
-            pages = [page for run in partition.base if run.rows for page in await self._reader.list_pages(run)]
+            pages = [page for run in partition.base if run.rows for page in await self._list_pages(run)]
             total, rows, versions, size = sum(page.rows for page in pages), 0, 0, 0
             for page in pages:
                 first, rows = page.first if rows else partition.first, rows + page.rows
@@ -140,9 +141,15 @@ class View:
         manifest, totals = self.manifest, Work()
         if isinstance(self._top, Tree) or scope.covers(manifest.scope.bucket, manifest.scope.prefix):
             return Work(objects=manifest.versions, bytes=manifest.object_bytes)
-        async for partition in self._reader.iter_partitions(self._top, *_bound(scope, None)):
+        async for partition in self._iter_partitions(*_bound(scope, None)):
             totals += Work(objects=partition.totals.versions, bytes=partition.totals.object_bytes)
         return totals
+
+    def _iter_partitions(self, after: bytes, last: bytes) -> AsyncIterator[Partition]:
+        return self._reader.iter_partitions(self._top, after, last)
+
+    async def _list_pages(self, run: Run) -> list[PageEntry]:
+        return await self._reader.list_pages(run)
 
     async def content_root(self) -> str:
         """Computes the digest of all versions in the view. At a backup's timestamp, it equals that of the manifest."""
@@ -151,8 +158,12 @@ class View:
             root = await asyncio.to_thread(content_root, batch, root)
         return root
 
-    async def read_block(self, block: SavedBlock) -> bytes:
-        """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy."""
+    async def read_block(self, block: SavedBlock, version: SavedVersion | None = None) -> bytes:
+        """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy.
+
+        `version` is the block's version, which only a view that looks in other backups needs.
+        """
+        del version
         index = self._repository.index
         failed: dict[str, DwError] = {}
         own = [decode_place(block.blob, block.place)] if block.place else []
@@ -164,6 +175,8 @@ class View:
             await self._index_files.load([block.blob])
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data
+        if known := self._failed_searches.get(tried := frozenset(failed)):
+            raise next(iter(failed.values()), known).with_traceback(None)
         unreadable: list[DwError] = []
         nearby = {pack for page in self._recent_pages for pack in page.packs}
         for packs in (nearby, self._packs):
@@ -171,14 +184,18 @@ class View:
                 unreadable += await index.index_packs(packs)
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data
-        if not block.place:  # otherwise the index files name every other copy
+        if self._should_search_all_packs(block):
             await index.refresh()
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data
         nowhere = make_damaged_error(
             self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack"
         )
-        raise next(iter([*failed.values(), *unreadable]), nowhere)
+        error = self._failed_searches[tried] = next(iter([*failed.values(), *unreadable]), nowhere)
+        raise error
+
+    def _should_search_all_packs(self, block: SavedBlock) -> bool:
+        return not block.place  # otherwise the index files name every other copy
 
     async def read_blocks(self, blocks: Sequence[SavedBlock]) -> list[bytes]:
         """Works like `read_block` for many small blocks. Those that lie close together share one request."""
@@ -244,14 +261,9 @@ class View:
                     yield batch
                     continue
                 for version in batch:
-                    error = errors.get(sort_key(version.name))
-                    yield [self._report_damage(version, error) if error else version]
-
-    def _report_damage(self, version: SavedVersion, error: Corrupt) -> SavedVersion:
-        if self.on_damaged_body is None:
-            raise add_affected_objects(error, f"{version.name} in backup {self.manifest.id}")
-        self.on_damaged_body(version.name, error)
-        return replace(version, inline=None)
+                    if error := errors.get(sort_key(version.name)):
+                        raise add_affected_objects(error, f"{version.name} in backup {self.manifest.id}")
+                    yield [version]
 
     async def _iter_windows(self, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
         """Yields rows in lists that are large enough for the bodies of each pack to share a request."""
@@ -266,12 +278,15 @@ class View:
         if window:
             yield window
 
+    def _iter_tree_rows(self, after: bytes, last: bytes) -> AsyncIterator[tuple[list[Row], bytes]]:
+        return self._reader.iter_rows(self._top, after, last)
+
     async def _iter_rows(self, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
         try:
-            async for rows, end in self._reader.iter_rows(self._top, after, last):
+            async for rows, end in self._iter_tree_rows(after, last):
                 if rows and isinstance(self._top, Tree):
-                    page = self._top.pages[bisect_left(self._top.pages, rows[0][0], key=lambda page: page.last)]
-                    self._recent_pages = [*self._recent_pages, page][-PAGES_KEPT_MAX:]
+                    at = bisect_left(self._top.pages, rows[0][0], key=lambda page: page.last)
+                    self._recent_pages = [*self._recent_pages, *self._top.pages[at : at + 1]][-PAGES_KEPT_MAX:]
                 async for batch in merge_changes(rows, self._changes, after, end):
                     yield batch
                 after = end

@@ -9,6 +9,13 @@ from dwd.base.errors import Corrupt, VersionRefused
 
 _HINT = "recover the file from a copy, or use another backup; run `dwctl backup verify` to see what is affected"
 MISSING = "repository.missing"
+DAMAGE = (Corrupt, VersionRefused)
+"""What reading a damaged file raises. A flipped bit in its header can look like a newer format."""
+
+
+def is_repository_damage(error: Corrupt) -> bool:
+    """Returns whether an error is about a repository's file, and not about the cluster's own data."""
+    return error.code.startswith("repository.")
 
 
 def make_missing_error(path: str) -> Corrupt:

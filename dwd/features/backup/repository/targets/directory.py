@@ -43,10 +43,10 @@ A = TypeVar("A")
 class DirectoryTarget:
     """A `Target` that stores a repository's files in a directory. The first `put` creates the directory."""
 
-    def __init__(self, root: Path) -> None:
+    def __init__(self, root: Path, *, is_opened: bool = False) -> None:
         self.root = root
         self.read_virtual_page: Callable[[str], Awaitable[bytes]] | None = None
-        self._opened = False
+        self._opened = is_opened
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
         return await self._call("writing", path, lambda file: _create(file, pieces, self.root / "partial"))

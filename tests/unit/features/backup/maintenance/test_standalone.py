@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -86,6 +87,16 @@ async def test_plain_bytes_come_back_across_an_air_gap(
     assert not (tmp_path / "escaped").exists()
     flip(pack := next(copy.glob("packs/*")))
     assert pack.name in (await backup("open", copy, "--verify")).document["findings"][0]
+    for pack in copy.glob("packs/*"):
+        pack.write_bytes(b"")
+    ran = await backup("open", copy, "--extract", rest := tmp_path / "rest")
+    listed = [json.loads(line) for line in (rest / "_missing.jsonl").read_text().splitlines()]
+    assert (ran.code, ran.document["failed"], ran.document["objects"]) == (
+        1,
+        len(listed),
+        len(keep.held) + 1 - len(listed),
+    )
+    assert "packs/" in {entry["key"]: entry["reason"] for entry in listed}["plain"]
 
 
 async def test_objects_under_a_key_that_was_disabled_since_are_extracted_with_a_warning(
