@@ -33,6 +33,7 @@ READING = frozenset(
         "audit query",
         "audit tail",
         "audit verify",
+        "backup missing",
         "backup open",
         "backup proof",
         "bucket mirrors",

@@ -5,10 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from dwd.base.errors import DwError
+from dwd.base.versions import DRAFTED
 from dwd.features.backup.core.saved import VersionName
+from dwd.features.backup.repository.salvage.entries import MISSING, RANGE, MissingEntry
 from dwd.features.backup.restore.history import restorations
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.records import zero_padded_name
+from dwd.objects.core.names import parse_version
+from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.restore_site import Site
 
 
@@ -38,6 +42,7 @@ async def run_restore(site: Site, **arguments: str) -> Report:
     record = await restorations(site.parts).find(zero_padded_name(job))
     if record is None or (proof := record.value.proof) is None:
         return Report(row.error)
+    entries = await read_missing(site, job) if record.value.ended_unix_ms else []
     return Report(
         row.error or row.result,
         succeeded=row.state is JobState.DONE,
@@ -45,5 +50,22 @@ async def run_restore(site: Site, **arguments: str) -> Report:
         backup=record.value.backup,
         recovered=record.value.recovered,
         restored=proof.proven,
-        missing=proof.unsaved,
+        missing=proof.unsaved + proof.missing,
+        listed=[
+            VersionName(bucket=entry.bucket, key=entry.key, version=parse_version(entry.version))
+            for entry in entries
+            if entry.state == MISSING
+        ],
+        unnamed=[
+            _parse_range(entry)
+            for entry in entries
+            if entry.state == RANGE and entry.reason != record.value.lost_changes
+        ],
     )
+
+
+def _parse_range(entry: MissingEntry) -> tuple[VersionName | None, VersionName | None]:
+    if not entry.bucket:
+        return None, None
+    first = VersionName(bucket=entry.bucket, key=entry.key, version=0)
+    return first, VersionName(bucket=entry.last_bucket, key=entry.last_key, version=DRAFTED)

@@ -8,6 +8,7 @@ from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.backup.usage import has_restores, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.net.middleware.request import Effect
 from dwd.runtime.pacing import PACE_FULL
 
 _WORKERS = "dwd.features.backup.wiring:workers"
@@ -55,6 +56,7 @@ FEATURE = Feature(
             build="dwd.features.backup.api.restores:RestoresServicer",
             access={
                 "GetRestore": READ,
+                "ListMissingVersions": Access(roles=ADMINS, effect=Effect.LIST),
                 "ThrottleRestore": ADMIN,
                 "ProbeForRestore": NODES_ONLY,
                 "RestoreSlice": NODES_ONLY,

@@ -40,7 +40,7 @@ KINDS = (
         name="restores",
         records={
             PAUSED: Saved("paused record"),
-            **dict.fromkeys(("restore.attempt", "restore.pending"), TEMPORARY),
+            **dict.fromkeys(("restore.attempt", "restore.pending", "restore.incomplete"), TEMPORARY),
             "restore.speed": HISTORY,
         },
     ),

@@ -18,8 +18,9 @@ def is_restore_running(context: Any) -> bool:
 
 
 def has_restores(context: Any) -> bool:
-    """Returns whether a restore is running, pending or unfinished.
+    """Returns whether a restore is running, pending, unfinished or incomplete.
 
     Also returns True while restored records, such as backup policies, wait to be activated.
     """
-    return is_restore_running(context) or has_records("restore.attempt", "restore.pending", "restore.paused")(context)
+    kinds = ("restore.attempt", "restore.pending", "restore.paused", "restore.incomplete")
+    return is_restore_running(context) or has_records(*kinds)(context)

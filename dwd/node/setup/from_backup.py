@@ -15,8 +15,8 @@ from dwd.base.user_files import read_keys
 from dwd.features.backup.core.saved_control import SavedControl, SavedRemote
 from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.identities import Identity, read_identity
-from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.repository.repository import open_repository
+from dwd.features.backup.repository.salvage.files import open_despite_damage
+from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.features.backup.repository.targets.locations import open_target, read_aws_config
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec
 from dwd.features.backup.restore.core.spec import RestoreSpec, parse_spec
@@ -53,8 +53,8 @@ async def _read_repository_secret(location: str, identity: Identity, spec: Resto
         scratch = Path(tempfile.gettempdir())
         earlier = EarlierStates(location=location, target=target, key=identity, scratch=scratch, clock=SystemClock())
         async with offer_earlier_state(earlier.advise):
-            repository = await open_repository(target, identity, scratch=scratch)
-            control = await (await requested_view(Reader(repository), spec)).control()
+            repository = await open_despite_damage(target, identity, scratch=scratch)
+            control = await (await requested_view(SalvageReader(repository), spec)).control()
         if spec.first:
             require_first_buckets(spec, from_json(SavedControl, control))
         return repository.key.secret

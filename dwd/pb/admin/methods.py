@@ -813,6 +813,10 @@ class AdminMethods(ABC):
         'Calls Remotes/ListMirrors.'
         return self._call('remotes', 'Remotes', 'ListMirrors', {}, changing=False)
 
+    def list_missing_versions(self, *, job: str | None = None, after: str | None = None) -> restores_pb2.ListMissingVersionsReply:
+        "Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.\n\nafter: The previous page's `next_after`."
+        return self._call('restores', 'Restores', 'ListMissingVersions', {'job': job, 'after': after}, changing=False)
+
     def list_neighbours(self, *, bucket: str | None = None, key: str | None = None, block: str | None = None) -> admin_pb2.ListNeighboursReply:
         'Calls Admin/ListNeighbours.\n\nblock: The hex ID of a block that healing reports for this key. Empty means the block of the current object.'
         return self._call('admin', 'Admin', 'ListNeighbours', {'bucket': bucket, 'key': key, 'block': block}, changing=False)

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.features.backup import policy, repo, restore, standalone
+from dwctl.commands.features.backup import missing, policy, repo, restore, standalone
 from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, exit_on_alarms
 from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, drop_empty, run_job
 from dwctl.output import Output, confirm
@@ -24,6 +24,7 @@ app.command(epilog="Example: dwctl backup run nightly")(policy.run)
 app.command(epilog="Example: dwctl backup flush nightly")(policy.flush)
 app.command(epilog="Example: dwctl backup status --check")(policy.status)
 app.command(epilog="Example: dwctl backup proof j142 --json")(restore.proof)
+app.command(epilog=missing.EXAMPLE)(missing.missing)
 app.command(epilog="Example: dwctl backup throttle j142 50MiB")(restore.throttle)
 app.command("take-over", epilog="Example: dwctl backup take-over origin --dry-run")(restore.take_over)
 BackupArgument = Annotated[str, typer.Argument(help="The backup, such as b17.")]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from collections.abc import Mapping
 from contextlib import AbstractAsyncContextManager, suppress
@@ -14,16 +15,20 @@ from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_archive_pruned
+from dwd.features.backup.repository.archive import archive_ends, is_archive_pruned
 from dwd.features.backup.repository.chain import read_end_markers
+from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import FORMAT_2_VERSION, Repository, open_repository, read_config
+from dwd.features.backup.repository.salvage.files import open_despite_damage
 from dwd.features.backup.repository.targets.as_of import AS_OF, make_read_only_error, make_s3_target, split_as_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
 from dwd.meta.records import Kept
+from dwd.runtime.concurrency import map_concurrent
 
+OPEN_SECONDS = 15.0
 _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]{1,255})(?P<prefix>/.{0,700})?")
 
 
@@ -50,6 +55,26 @@ async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -
     if writable:
         await repository.check_owner(dr.cluster)
     return repository
+
+
+async def open_for_salvage(dr: DrContext, name: str) -> Repository:
+    """Works like `open_named_repo`, only for reading, and does without a damaged configuration."""
+    record = await require_repo(dr, name)
+    target = await open_target_at(dr, record.value.location)
+    return await open_despite_damage(target, repos(dr).decrypt_secret(record), scratch=dr.scratch)
+
+
+async def open_other_repos(dr: DrContext, name: str, as_of_unix_ms: int) -> list[Repository]:
+    """Opens the repositories besides `name` that were registered by a time. It omits those that are unavailable."""
+
+    async def try_open(other: str) -> Repository | None:
+        with suppress(DwError, TimeoutError):
+            async with asyncio.timeout(OPEN_SECONDS):
+                return await open_for_salvage(dr, other)
+        return None
+
+    names = [r.name async for r in repos(dr).each() if r.name != name and r.value.added_unix_ms <= as_of_unix_ms]
+    return [repository for repository in await map_concurrent(names, try_open) if repository]
 
 
 async def advise_on_repo(dr: DrContext, name: str, file: str = "") -> str:
@@ -114,19 +139,26 @@ async def is_repo_unmounted(dr: DrContext, arguments: Mapping[str, str]) -> bool
     return False
 
 
-async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> list[str]:
-    """Returns a warning for each policy whose newest backups or archive segments are missing."""
-    repository, warnings = reader.repository, list[str]()
+async def read_written_stamps(dr: DrContext, repo: str, reader: Reader) -> dict[Manifest, Stamp]:
+    """Returns each policy's last backup, with the stamp up to which the policy is known to have saved changes."""
+    repository, written = reader.repository, dict[Manifest, Stamp]()
     marked, shipped = await read_end_markers(repository), await repo_lock.read_archive_stamps(dr, repo)
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
     for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
         first_hold = last.hold + await is_archive_pruned(repository, last)  # an archive that was pruned is no loss
-        written = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
-        if written > last.cut and (reached := (await find_archive_end(repository, last, written))[0]) < written:
+        written[last] = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
+    return written
+
+
+async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> list[str]:
+    """Returns a warning for each policy whose newest backups or archive segments are missing."""
+    repository, warnings = reader.repository, list[str]()
+    for last, written in (await read_written_stamps(dr, repo, reader)).items():
+        if written > last.cut and (reached := (await reader.find_end(last, written))[0]) < written:
             since, until = (format_instant(stamp_ms(stamp)) for stamp in (reached, written))
             warnings.append(
-                f"repository {repo} HAS LOST the data that policy {policy} saved from {since} to {until}: "
+                f"repository {repo} HAS LOST the data that policy {last.policy} saved from {since} to {until}: "
                 "recover its files from a copy, then restore again"
             )
     if repository.config.lock_days and await advise_on_repo(dr, repo):  # plans are compared, so it names no time

@@ -16,6 +16,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved_control import SavedBucket
 from dwd.features.backup.restore import history
 from dwd.features.backup.restore.core.items import Item, check_destination_key
+from dwd.features.backup.restore.history import STRAY_OWNER
 from dwd.features.backup.restore.planner import (
     require_restorable,
     truncate_notes,
@@ -32,9 +33,6 @@ from dwd.objects.at_rest import object_encryption
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
 
-STRAY_OWNER = "admin"
-"""The user who becomes a bucket's owner if the archive contains the bucket's objects but not its settings."""
-
 
 async def prepare_bucket(job: SliceJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
     """Prepares the destination bucket for the items, and returns its row.
@@ -45,7 +43,7 @@ async def prepare_bucket(job: SliceJob, source: Source, items: Sequence[Item]) -
     dr, settings, name, origin = source.dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
     owner = await source.owner_of(origin)
     if (row := await _find_bucket(dr, name)) is None and not owner:
-        settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: its settings were not archived yet")
+        settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: the backup lacks its settings")
         stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
         await execute_commands(dr, job, settings.bucket(stray), settings)
         row = await _find_bucket(dr, name)

@@ -2,20 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import field, fields, replace
 
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX
+from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, Scope, VersionName
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, sum_of_roots
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 
 KEPT_MAX = 200
+INCOMPLETE = "restore.incomplete"
+STRAY_OWNER = "admin"
+"""The user who becomes a bucket's owner if the archive contains the bucket's objects but not its settings."""
+
+
+@frozen
+class Damage:
+    """What a restore has met of a repository's damage. It stays small, because a job's cursor holds it."""
+
+    files: tuple[str, ...] = ()
+    """The first few damaged files."""
+    names: tuple[str, ...] = ()
+    """The first few missing versions."""
+    has_lost_names: bool = False
+    """Whether there are ranges of keys in which unknown versions may be missing."""
+    first: VersionName | None = None
+    last: VersionName | None = None
+    """Two names that enclose all missing versions, so that listing them need not read the whole backup."""
+
+    def __or__(self, other: Damage) -> Damage:
+        return Damage(
+            files=tuple(dict.fromkeys((*self.files, *other.files)))[:UNSAVED_NAMES_MAX],
+            names=(*self.names, *other.names)[:UNSAVED_NAMES_MAX],
+            has_lost_names=self.has_lost_names or other.has_lost_names,
+            first=min(filter(None, (self.first, other.first)), default=None),
+            last=max(filter(None, (self.last, other.last)), default=None),
+        )
 
 
 @frozen
@@ -41,6 +68,18 @@ class Proof:
     """Existing unreadable versions whose data was rewritten. Each also counts as proven or kept."""
     saved_root: str = EMPTY_ROOT
     restored_root: str = EMPTY_ROOT
+    missing: int = 0
+    """Versions that could not be restored because the repository is damaged."""
+    unrepaired: int = 0
+    """Those of the missing versions that exist in the cluster, but cannot be read there either."""
+    outdated: int = 0
+    """Those of the proven versions that a damaged file may have replaced or removed."""
+    damage: Damage = field(default_factory=Damage)
+
+    @property
+    def has_damage(self) -> bool:
+        """Whether something could not be read from the repository."""
+        return bool(self.damage.files)
 
 
 def add_proofs(first: Proof, later: Proof) -> Proof:
@@ -49,6 +88,7 @@ def add_proofs(first: Proof, later: Proof) -> Proof:
     return replace(
         first,
         **counts,
+        damage=first.damage | later.damage,
         unsaved_names=(*first.unsaved_names, *later.unsaved_names)[:UNSAVED_NAMES_MAX],
         saved_root=sum_of_roots((first.saved_root, later.saved_root)),
         restored_root=sum_of_roots((first.restored_root, later.restored_root)),
@@ -105,6 +145,38 @@ class Restoration:
     """When the settings were restored, and the objects began."""
     sample: str = ""
     """The stated size of the sample, if only a sample was restored."""
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    """The job's arguments. They are saved only if something is missing, in order to list it."""
+    lost_changes: str = ""
+    """Why the latest state could not be restored, if damage hides the changes after the recovery point."""
+    doubts: tuple[str, ...] = ()
+    """What stood in for a damaged manifest or control state."""
+
+
+@frozen
+class Incomplete:
+    """Keeps a restore that ended with a loss in the cluster's status, until another one makes up for it."""
+
+    job: JobId
+    repo: str
+    target: Scope
+    summary: str
+    only_latest: bool = False
+    outdated_until: int = 0
+    """If it restored versions that may be outdated, its recovery point."""
+    without_settings: tuple[tuple[Stamp, Stamp], ...] = ()
+    """When it and its predecessors ran without the saved settings, so that the buckets they created lack those."""
+
+
+def incomplete_restores(dr: DrContext) -> Records[Incomplete]:
+    """Returns the store of incomplete restores. Each record's name is its zero-padded job ID."""
+    return dr.records(INCOMPLETE, Incomplete)
+
+
+def list_incomplete_restores(dr: DrContext) -> list[Incomplete]:
+    """Returns the incomplete restores, oldest first, from this node's copy of the cluster state."""
+    view = dr.meta.view
+    return [record.value for record in incomplete_restores(dr).read_local(view)] if view.has_records(INCOMPLETE) else []
 
 
 def restorations(dr: DrContext) -> Records[Restoration]:
@@ -133,6 +205,6 @@ async def update_restore_record(dr: DrContext, fence: Fence, change: Callable[[R
 
 
 async def trim_restore_records(dr: DrContext) -> None:
-    """Removes the oldest restore records beyond KEPT_MAX, except those of jobs that have not ended."""
-    live = {row.job for row in dr.meta.view.live_jobs()}
+    """Removes the oldest restore records beyond KEPT_MAX, except those of running jobs and incomplete restores."""
+    live = {row.job for row in dr.meta.view.live_jobs()} | {entry.job for entry in list_incomplete_restores(dr)}
     await restorations(dr).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)

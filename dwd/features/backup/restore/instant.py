@@ -23,6 +23,8 @@ from dwd.base.ids import GroupId, job_name
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
+from dwd.features.backup.repository.core.rows import sort_key, sort_prefix
+from dwd.features.backup.repository.spool import END
 from dwd.features.backup.restore.attempts import Attempt, list_open_restores
 from dwd.features.backup.restore.core.items import Item, fit_to_bucket
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
@@ -139,12 +141,18 @@ class InstantRestores:
         async with _as_retryable(self._dr, deadline, _make_locks_unknown_error(attempt)):
             view = await self.sources.get_view(attempt.job, attempt.arguments)
             try:
-                return await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
+                saved = await anext(view.versions(Scope(bucket=after.bucket, prefix=after.key), after=after), None)
+                start = sort_key(after)
+                end = sort_key(saved.name) if saved else sort_prefix(after.bucket, after.key) + END
+                for lost in view.losses:
+                    if lost.last > start and lost.first <= end:
+                        raise lost.error.with_traceback(None)
             except (Corrupt, StorageFailed):
                 row = self._dr.meta.view.job(attempt.job)
                 if row is None or row.is_finished or row.step_name == BEGIN:  # such a job does not block prunes
                     self.sources.forget(attempt.job)
                 raise
+            return saved
 
 
 class BackupSource:
@@ -177,7 +185,7 @@ class BackupSource:
             deadline = dr.deadline(STEP_SECONDS)
             async with dr.objects.budgets.held.budget.hold(size, deadline=deadline, line=self):
                 async with _as_retryable(dr, deadline):
-                    piece = await fetch_saved_block(self._source, block)
+                    piece = await fetch_saved_block(self._source, block, self._item.saved)
                 plain = await asyncio.to_thread(
                     payload_codec.decode_piece, piece, unsealer, within=block.within, salt=block.salt
                 )
@@ -191,6 +199,8 @@ class BackupSource:
             async for first in iter_latest_pending(self._source, [self._item]):
                 await writer.fill([fit_to_bucket(first, self._row, self._source.spec.versions)])
             await writer.fill([self._item])
+            if error := writer.unreadable.get(self._item.saved.name):
+                raise error
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
         return await self._source.dr.meta.shard(

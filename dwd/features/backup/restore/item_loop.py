@@ -17,6 +17,7 @@ from dwd.features.backup.restore.core.items import Item, fit_to_bucket
 from dwd.features.backup.restore.core.order import NameRange
 from dwd.features.backup.restore.destination import prepare_bucket
 from dwd.features.backup.restore.history import Proof, add_proofs
+from dwd.features.backup.restore.losses import count_damaged_bodies, count_missing, describe_lost_ranges
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.slice_job import SliceJob
 from dwd.features.backup.restore.source import BATCH_OBJECT_BYTES, Source
@@ -72,13 +73,18 @@ class ItemLoop:
             if self._pace.bytes_per_second:
                 await self._pace.throttle(sum(len(item.saved.inline or b"") for item in batch))
             self._placed = 0
-            tally += (added := await self._process_batch(batch))
+            tally += (added := await self._process_batch(batch)) + self._note_lost_names(names)
             worked = self._placed if self._job.step_name == OBJECTS else added.proof.proven
             work += Work(objects=worked, bytes=added.done * min(1.0, worked / max(1, len(batch))))
             if resume:
                 checkpoint = replace(tally, after=resume)
             yield RangeProgress(tally=checkpoint, done=tally.done, work=work)
+        tally += self._note_lost_names(names)
         yield RangeProgress(tally=replace(tally, after=names.last), done=tally.done, work=work)
+
+    def _note_lost_names(self, names: NameRange) -> Tally:
+        """Returns the lost ranges that the scan has met. Adding them to a tally a second time changes nothing."""
+        return Tally(proof=Proof(damage=describe_lost_ranges(self._source, names.after, names.last)))
 
     def _size_batch(self) -> int:
         return self._pace.batch_bytes if self._pace.bytes_per_second else BATCH_OBJECT_BYTES
@@ -89,18 +95,20 @@ class ItemLoop:
         if items and (row := await prepare_bucket(job, source, items)):
             items = [fit_to_bucket(item, row, source.spec.versions) for item in items]
             if job.step_name == OBJECTS:
-                await self._write_items(row, items)
+                proof = await self._write_items(row, items)
             else:
                 verifier = RestoreVerifier(source, row, job, self._budget)
                 proof, deleted = await verifier.prove(items, proof), verifier.deleted
         else:
             proof, deleted = replace(proof, spared=len(items)), items
+        proof = add_proofs(proof, await count_damaged_bodies(source, batch))
         if job.step_name != OBJECTS:
             proof = add_saved_versions(proof, batch)
             locked = sum(item.content.lock.forbids_deletion(source.dr.clock.unix_ms()) for item in deleted)
         return Tally(done=sum(item.content.size for item in items), proof=proof, deleted_locked=locked)
 
-    async def _write_items(self, row: BucketRow, items: Sequence[Item]) -> None:
+    async def _write_items(self, row: BucketRow, items: Sequence[Item]) -> Proof:
+        """Writes the items, and returns the count of those that the repository cannot supply."""
         source = self._source
         async for first in iter_latest_pending(source, items):
             row = await prepare_bucket(self._job, source, [first]) or row
@@ -110,7 +118,9 @@ class ItemLoop:
         writer = VersionWriter(source, row, self._propose, self._budget)
         await writer.fill(items)
         if source.spec.overwrite:
-            await writer.overwrite(items)
+            await writer.overwrite([item for item in items if item.saved.name not in writer.unreadable])
+        failed = ((item, writer.unreadable.get(item.saved.name)) for item in items)
+        return count_missing(source.dr, [(item, error) for item, error in failed if error])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
         receipt = await self._job.shard(group, command)

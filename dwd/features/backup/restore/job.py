@@ -19,14 +19,14 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
-from dwd.base.units import counted, format_bytes
+from dwd.base.units import format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
-from dwd.features.backup.repository.view import View
-from dwd.features.backup.restore import attempts, destination, history, records
+from dwd.features.backup.repository.salvage.view import SalvageView
+from dwd.features.backup.restore import attempts, destination, history, outcome, records
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
 from dwd.features.backup.restore.duration import describe_duration
@@ -112,9 +112,10 @@ class RestoreKind:
         if self._dr.meta.version(CONTROL_GROUP) < attempts.VERSION:
             return False
         pending = not spec.scope.bucket and await pending_restores(self._dr).find(spec.repo) is not None
-        return pending or bool(await attempts.list_ended_attempts(self._dr, spec))
+        is_incomplete = any(outcome.is_covered(entry, spec) for entry in history.list_incomplete_restores(self._dr))
+        return pending or is_incomplete or bool(await attempts.list_ended_attempts(self._dr, spec))
 
-    async def _open_view(self, spec: RestoreSpec) -> View:
+    async def _open_view(self, spec: RestoreSpec) -> SalvageView:
         """Opens the requested backup state. If continuous backup is not that far yet, waits for it and tries again."""
         reader = await self._sources.reader(spec.repo)
         if spec.restores_latest and self._flush_collected:
@@ -127,11 +128,13 @@ class RestoreKind:
             await self._flush(spec.repo, spec.at)
             return await requested_view(reader, spec)
 
-    async def _plan(self, spec: RestoreSpec, view: View) -> JobPlan:
+    async def _plan(self, spec: RestoreSpec, view: SalvageView) -> JobPlan:
         earlier = await attempts.find_earlier_attempts(self._dr, spec)
         source = Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier)
         plan = await plan_restore(source, partial(describe_duration, source, self._peers))
-        return replace(plan, estimates=(*plan.estimates, *await self._find_losses(spec)))
+        damage = (view.describe_later_damage(), *view.doubts, *(lost.error.message for lost in view.losses))
+        losses = truncate_notes([f"THE REPOSITORY IS DAMAGED: {line}" for line in dict.fromkeys(damage) if line])
+        return replace(plan, estimates=(*plan.estimates, *losses, *await self._find_losses(spec)))
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Starts tracking client changes when the job is queued (see `Queued`).
@@ -167,8 +170,10 @@ class RestoreKind:
         record = await history.read_restore_record(self._dr, job.id)
         proof = record.proof
         await self.cancelled(job)
-        whole = proof is not None and not (proof.spared or proof.kept or proof.left_out or proof.unsaved)
-        if proof is None or record.manifest_root not in {"", proof.saved_root}:
+        whole = proof is not None and not (
+            proof.spared or proof.kept or proof.left_out or proof.unsaved or proof.missing
+        )
+        if proof is None or not (proof.has_damage or record.manifest_root in {"", proof.saved_root}):
             raise Corrupt(
                 "restore.unproven",
                 "the backed-up metadata does not match the root hash in the manifest",
@@ -182,19 +187,13 @@ class RestoreKind:
             )
         for attempt in (*record.earlier.jobs, job.id):
             await attempts.end_attempt(self._dr, attempt)
-        await history.save_restore_record(self._dr, job, replace(record, ended_unix_ms=self._dr.clock.unix_ms()))
+        has_loss = outcome.has_loss(record, proof)
+        record = replace(record, ended_unix_ms=self._dr.clock.unix_ms(), arguments=job.arguments if has_loss else {})
+        await history.save_restore_record(self._dr, job, record)
+        await outcome.update_status(self._dr, job.fence, record, proof, parse_spec(job.arguments))
         await history.trim_restore_records(self._dr)
-        if proof.unsaved:
-            unsaved = counted(proof.unsaved, "version that was", "versions that were", commas=True)
-            message = (
-                f"restored everything except {unsaved} unreadable at backup time, "
-                f"such as {', '.join(proof.unsaved_names)}"
-            )
-            raise Corrupt(
-                "restore.incomplete",
-                message,
-                hint="restore those keys from another backup; pass --overwrite if delete markers hide them",
-            )
+        if has_loss:
+            raise await outcome.make_incomplete_error(self._dr, record, proof)
         result = (
             f"restored the state as of {format_stamp_time(record.recovered)}; versions read back and verified: "
             f"{proof.proven:,} ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
@@ -227,6 +226,7 @@ class RestoreKind:
     async def _abandon(self, job: RunningJob) -> None:
         dr, spec = self._dr, parse_spec(job.arguments)
         await clear_pending_state(dr, job, spec)
+        await outcome.dismiss_incomplete(dr, job.fence, spec)
         await self.cancelled(job)
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id):
             await attempts.end_attempt(dr, attempt.job)
@@ -248,7 +248,7 @@ class RestoreKind:
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)
-        view = await requested_view(await self._sources.reader(spec.repo), spec)
+        view = await requested_view(reader := await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
         record = Restoration(
@@ -261,6 +261,7 @@ class RestoreKind:
             accounts=spec.accounts and not spec.scope.bucket,
             earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
             sample=job.arguments.get("sample", ""),
+            lost_changes=await outcome.describe_lost_changes(dr, spec, reader, view),
         )
         await history.save_restore_record(self._dr, job, record)
 
@@ -283,6 +284,10 @@ class RestoreKind:
             await records.resume_paused_record(dr, job, record)
         tasks = truncate_notes((*await self._find_losses(spec), *manual_steps(source, control)))
         restored = await history.read_restore_record(dr, job.id)
+        if spec.versions is VersionChoice.NONE:  # such a restore accepts the loss
+            tasks = truncate_notes((*source.view.doubts, *tasks))
+        else:
+            restored = replace(restored, doubts=truncate_notes(source.view.doubts))
         await history.save_restore_record(
             self._dr, job, replace(restored, remaining=tasks, settled=True, settled_unix_ms=dr.clock.unix_ms())
         )

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base import gates
-from dwd.base.errors import Corrupt, NotFound, SafetyRefused
+from dwd.base.errors import Corrupt, NotFound, SafetyRefused, StorageFailed
 from dwd.base.estimates import Work
 from dwd.base.ids import CONTROL_GROUP, Stamp, job_name
 from dwd.base.limits import BLOCK_BYTES
@@ -263,8 +263,10 @@ async def _estimate_duration(
     except TimeoutError:
         return (f"no time estimate: could not read a few blocks from the repository in {SURVEY_SECONDS:.0f} s",)
     except Corrupt as error:  # a new cluster has nobody to hear a refusal, so the job has to report the damage
-        damage = f"the repository is damaged; the restore will fail if it needs this file: {error.message}"
+        damage = f"THE REPOSITORY IS DAMAGED, so some versions may not be restored: {error.message}"
         return (damage, *await describe(work, 0.0))
+    except StorageFailed as error:  # the job waits for the target
+        return (f"no time estimate: {error.message}",)
     return tuple(await describe(work, rate))
 
 

@@ -19,6 +19,7 @@ from dwd.features.backup.restore.attempts import list_open_restores
 from dwd.features.backup.restore.core.order import list_passed_buckets
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.item_loop import Tally
+from dwd.features.backup.restore.outcome import describe_incomplete_restores
 from dwd.features.backup.restore.planner import OBJECTS
 from dwd.features.backup.restore.records import paused_summary
 from dwd.features.backup.restore.settings import ACTING
@@ -93,6 +94,7 @@ def status_lines(dr: DrContext) -> Iterator[str]:
             f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
             "--versions none to abandon it)"
         )
+    yield from (PREFIX + line for line in describe_incomplete_restores(dr))
     if held := paused_summary(row.path for row in dr.meta.view.records(f"{PAUSED}/")):
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"
 

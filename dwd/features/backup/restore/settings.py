@@ -124,6 +124,7 @@ class Settings:
                 self.notes.append(f"bucket {name} was deleted since this restore first started, and stays deleted")
             else:
                 self.require_owner(row, bucket.name, bucket.owner)
+                self._note_left_out(row, bucket)
                 yield from self._restore_documents(name, bucket, ACTING if self._spec.connect else ())
         yield from self._restore_remotes(control)
 
@@ -183,8 +184,13 @@ class Settings:
         """Yields the commands that create a saved bucket, if it is new, and restore its configuration."""
         name = self._spec.bucket_for(saved.name)
         row = self._view.bucket(name)
-        if row is not None:
+        if row and self._source.was_made_without_settings(row) and not self._view.has_owned(saved.owner, row):
+            owners = encode_owners({*list_former_owners(dict(saved.documents)), row.owner}, saved.owner)
+            saved = replace(saved, documents=tuple((dict(saved.documents) | {OWNERS: owners}).items()))
+        elif row is not None:
             self.require_owner(row, saved.name, saved.owner)
+        if row is not None:
+            self._note_left_out(row, saved)
         if self.may_configure(row):
             policy = replace(saved.policy, profile=self._fit_profile(saved.policy, f"bucket {name}"))
             if self._view.user(saved.owner) is None and not owner_known:
@@ -212,6 +218,33 @@ class Settings:
             name, dict(saved.documents), new=self.may_configure(row), renamed=name != saved.name
         )
         yield from self._restore_documents(name, saved, kinds)
+
+    def _note_left_out(self, row: BucketRow, saved: SavedBucket) -> None:
+        """Names the saved settings that a bucket does not get, because it exists already with other ones."""
+        if self._source.was_running(row.created):
+            return
+        present, stored = self._view.documents(row.name), self._view.topology()
+        is_configured = self.may_configure(row)
+        left_out = [
+            kind
+            for kind, document in saved.documents
+            if kind not in {OWNERS, SEEDED}
+            and present.get(kind) != document
+            and (kind in present or not (self._spec.connect if kind in ACTING else is_configured))
+        ]
+        if saved.at_rest != row.at_rest:
+            left_out.append("encryption and compression")
+        if saved.policy != row.policy:
+            left_out.append("redundancy")
+        if not is_configured:
+            if saved.quota not in {NO_QUOTA, self._view.quota(Holder.BUCKET, row.name)}:
+                left_out.append("quota")
+            suffix = Scope(bucket=row.name).suffix(Level.BUCKET)
+            left_out += (key for key, value in saved.settings if stored.setting(key + suffix) != value)
+        if left_out:
+            self.notes.append(
+                f"bucket {row.name} exists already, so these saved settings are LEFT OUT: {', '.join(left_out)}"
+            )
 
     def _restore_documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
         documents, present = dict(saved.documents), self._view.documents(name)
@@ -272,8 +305,10 @@ class Settings:
         """Returns whether the restore may still create or configure this bucket, user or key.
 
         That is true if it is missing (None), or was created during a restore attempt, which may have left it
-        incomplete.
+        incomplete. It is also true of a bucket that a restore created without its settings.
         """
+        if isinstance(row, BucketRow) and self._source.was_made_without_settings(row):
+            return True
         return row is None or self._source.was_running(row.created)
 
     def _select_document_kinds(

@@ -16,12 +16,12 @@ from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.core.saved_control import SavedControl
-from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.repository.view import View
+from dwd.features.backup.repository.salvage.reader import SalvageReader
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.core.items import Chooser, Item, look_alike
 from dwd.features.backup.restore.core.sample import SampleSize
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
-from dwd.features.backup.restore.history import Earlier
+from dwd.features.backup.restore.history import STRAY_OWNER, Earlier, list_incomplete_restores
 from dwd.features.backup.restore.sampler import Sampler
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.shard.restore.commands import (
@@ -59,7 +59,7 @@ class Source:
     """The input of one restore. `job` is 0 during planning, and `started` is when the first attempt was requested."""
 
     def __init__(
-        self, dr: DrContext, spec: RestoreSpec, view: View, *, job: JobId, started: Stamp, earlier: Earlier
+        self, dr: DrContext, spec: RestoreSpec, view: SalvageView, *, job: JobId, started: Stamp, earlier: Earlier
     ) -> None:
         self.dr, self.spec, self.view = dr, spec, view
         self.job, self.earlier = job, earlier
@@ -73,6 +73,14 @@ class Source:
     def was_running(self, at: Stamp) -> bool:
         """Returns whether this restore, or an earlier attempt at it, was under way at the timestamp `at`."""
         return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
+
+    def was_made_without_settings(self, row: BucketRow) -> bool:
+        """Returns whether an incomplete restore created the bucket because it could not read the saved settings."""
+        return any(
+            began < row.created <= ended and row.owner == STRAY_OWNER
+            for entry in list_incomplete_restores(self.dr)
+            for began, ended in entry.without_settings
+        )
 
     async def control(self) -> SavedControl:
         """Returns the saved users, buckets and settings at the recovery point, with only the buckets in scope."""
@@ -180,8 +188,13 @@ class Source:
             return None
         if latest.earlier and stamp_ms(current.modified) > stamp_ms(self.started):  # written while the job was queued
             return None
+        if item.content.modified < current.modified <= self.view.stamp and self._may_be_outdated(item):
+            return None  # the cluster has what the repository has lost
         rewritten = row.versioning is Versioning.OFF and current.modified != item.content.modified
         return current.modified if rewritten or not look_alike(current, item.content) else None
+
+    def _may_be_outdated(self, item: Item) -> bool:
+        return item.saved.may_be_outdated or bool(self.view.find_loss(item.saved.name.bucket, item.saved.name.key))
 
     async def _iter_sample(self, sample: SampleSize, after: VersionName | None) -> AsyncIterator[SavedVersion]:
         """Yields the sample's versions after `after`. Each choice depends on the earlier ones, so it repeats those."""
@@ -217,7 +230,7 @@ class _Batcher:
         return items
 
 
-async def requested_view(reader: Reader, spec: RestoreSpec) -> View:
+async def requested_view(reader: SalvageReader, spec: RestoreSpec) -> SalvageView:
     """Opens the backed-up state that `spec` requests, by backup or by time. Raises NotFound or Corrupt."""
     scope = spec.scope if spec.scope.bucket else None
     if not spec.backup:

@@ -8,15 +8,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
+from functools import partial
 
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import JobId
-from dwd.base.units import MIB
-from dwd.features.backup.catalogue.lookup import open_named_repo
+from dwd.base.units import MIB, UNIX_MS_MAX
+from dwd.features.backup.catalogue.lookup import open_for_salvage, open_other_repos
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import FOR_EVER
-from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.repository.view import View
+from dwd.features.backup.repository.salvage.reader import SalvageReader
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.attempts import RESTORES_MAX, list_open_restores
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import Earlier, Restoration, read_restore_record
@@ -35,15 +36,18 @@ class Sources:
         self.budget = ByteBudget(dr.clock, BLOCK_BYTES_MAX, name="blocks being restored")
         self._opened: dict[tuple[JobId, bool], asyncio.Task[Source | DwError]] = {}
         """The sources, keyed by job and by whether the job has already chosen its recovery point."""
+        self._reopened: tuple[Restoration, Source] | None = None
 
-    async def reader(self, repo: str) -> Reader:
-        return Reader(await open_named_repo(self.dr, repo))
+    async def reader(self, repo: str, *, as_of_unix_ms: int = UNIX_MS_MAX) -> SalvageReader:
+        """Opens a repository. The others that were attached by the given time make up for its damage."""
+        others = partial(open_other_repos, self.dr, repo, as_of_unix_ms)
+        return SalvageReader(await open_for_salvage(self.dr, repo), others)
 
     async def get_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source, opening it if needed. Opening continues even if the calling request gives up."""
         return await self._get_or_open(job, arguments, chosen=True)
 
-    async def get_view(self, job: JobId, arguments: Mapping[str, str]) -> View:
+    async def get_view(self, job: JobId, arguments: Mapping[str, str]) -> SalvageView:
         """Returns the backup state that the job restores, or would restore if it has not chosen a recovery point yet.
 
         Raises as `open` does.
@@ -59,6 +63,21 @@ class Sources:
         reader, spec = await self.reader(record.repo), parse_spec(arguments)
         view = await reader.view(await reader.manifest(record.backup), record.recovered)
         return Source(self.dr, spec, view, job=record.job, started=record.started, earlier=record.earlier)
+
+    async def reopen(self, record: Restoration) -> Source:
+        """Opens the input of a restore that has ended, as it was then. The last one stays open for the next call."""
+        if self._reopened is None or self._reopened[0] != record:
+            reader = await self.reader(record.repo, as_of_unix_ms=record.ended_unix_ms)
+            view = await reader.view(await reader.manifest(record.backup), record.recovered)
+            spec = parse_spec(record.arguments)
+            self._reopened = (
+                record,
+                Source(self.dr, spec, view, job=JobId(0), started=record.started, earlier=Earlier()),
+            )
+        return self._reopened[1]
+
+    def forget_reopened(self) -> None:
+        self._reopened = None
 
     def forget_ended(self) -> None:
         """Drops the cached sources of ended jobs, but keeps those of the most recent unfinished restores."""

@@ -1,7 +1,8 @@
 """Verifies a restore by reading the restored versions back and comparing them with the backup.
 
 It reads their metadata from the shards and their data from the devices. If a version already existed before the restore
-and its data is unreadable, the data is rewritten from the backup.
+and its data is unreadable, the data is rewritten from the backup. A version that is absent is written again, which
+shows whether damage in the repository is the cause.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from dwd.blocks.reader import KNOWN_DOWN
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedBlock, SavedVersion
 from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.restore.core.items import Item, look_alike, split_by_size
-from dwd.features.backup.restore.history import Proof
+from dwd.features.backup.restore.history import Proof, add_proofs
+from dwd.features.backup.restore.losses import count_missing, enclose
 from dwd.features.backup.restore.slice_job import SliceJob
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import (
@@ -58,12 +60,13 @@ class RestoreVerifier:
     def __init__(self, source: Source, row: BucketRow, job: SliceJob, budget: BlockBudget) -> None:
         self._source, self._row, self._job, self._budget = source, row, job, budget
         self._dr = source.dr
+        self._writer = VersionWriter(source, row, job.shard, budget)
         self._repaired = 0
         self.deleted: list[Item] = []
 
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Compares the restored items with the backup, and returns `proof` with their counts and digests added."""
-        inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items], whole=True)
+        items, inspected = await self._inspect_restored(everything := items)
         proven, others = await self._prove_small(items, inspected)
         kept: list[Item] = []
 
@@ -89,15 +92,35 @@ class RestoreVerifier:
         await for_each_concurrent(others, verify_item, at_once=min(len(others), VERSIONS_AT_ONCE))
         if self._source.spec.overwrite:
             await self._verify_latest([item for item in items if item.resume])
+        missing = [(item, error) for item in everything if (error := self._writer.unreadable.get(item.saved.name))]
+        unrepaired = len(missing) - (len(everything) - len(items))
+        outdated = {item.saved.name for item in items if item.saved.may_be_outdated}
         return replace(
-            proof,
+            add_proofs(proof, count_missing(self._dr, missing)),
+            unrepaired=proof.unrepaired + unrepaired,
+            outdated=proof.outdated + sum(version.name in outdated for version in proven),
             proven=proof.proven + len(proven),
             proven_bytes=proof.proven_bytes + sum(version.content.size for version in proven),
             repaired=proof.repaired + self._repaired,
             kept=proof.kept + len(kept),
-            spared=proof.spared + len(items) - len(proven) - len(kept),
+            spared=proof.spared + len(items) - len(proven) - len(kept) - unrepaired,
             restored_root=content_root(proven, proof.restored_root),
         )
+
+    async def _inspect_restored(self, items: Sequence[Item]) -> tuple[Sequence[Item], list[InspectedVersion]]:
+        """Returns the items and their states, without those that the repository cannot supply."""
+        source, writer, bucket = self._source, self._writer, self._row.name
+        inspected = await source.inspect(bucket, [item.version_lookup for item in items], whole=True)
+        absent = [
+            item for item, slot in zip(items, inspected, strict=True) if slot.content is None and not slot.touched
+        ]
+        if not (absent or source.spec.overwrite):
+            return items, inspected
+        await writer.fill(absent)
+        if source.spec.overwrite:
+            await writer.overwrite([item for item in items if item.saved.name not in writer.unreadable])
+        items = [item for item in items if item.saved.name not in writer.unreadable]
+        return items, await source.inspect(bucket, [item.version_lookup for item in items], whole=True)
 
     async def _prove_small(
         self, items: Sequence[Item], inspected: Sequence[InspectedVersion]
@@ -164,7 +187,7 @@ class RestoreVerifier:
     async def _verify_data(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
         """Checks a version's data against the backup, and repairs unreadable data if the version predates the restore.
 
-        Returns the version as it was read back, or None if a client changed it during the read.
+        Returns the version as it was read back, or None if a client changed it during the read or the repair failed.
         """
         unreadable = False
         try:
@@ -191,9 +214,9 @@ class RestoreVerifier:
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
         """Rewrites a version's data from the backup, and reads it back. The version keeps its current tags and lock."""
         present = replace(there.content or item.content, sealing=item.content.sealing)
-        await VersionWriter(self._source, self._row, self._job.shard, self._budget).repair(
-            replace(item, content=present)
-        )
+        await self._writer.repair(replace(item, content=present))
+        if item.saved.name in self._writer.unreadable:
+            return None
         (after,) = await self._source.inspect(self._row.name, [item.version_lookup], whole=True)
         if after.touched:
             return None
@@ -292,7 +315,7 @@ def _as_restored(item: Item) -> SavedVersion:
 
 def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
     """Adds a batch's saved versions to the digest and counts in `proof`, and logs those that lack their data."""
-    unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
+    unsaved = [item for item in batch if item.saved.lacks_data and not (item.is_conflict_record or item.saved.damage)]
     for item in unsaved:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
     return replace(
@@ -300,5 +323,6 @@ def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
         saved_root=content_root(map(_as_restored, batch), proof.saved_root),
         left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
         unsaved=proof.unsaved + len(unsaved),
+        damage=proof.damage | enclose([item.saved.name for item in unsaved]),
         unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
     )

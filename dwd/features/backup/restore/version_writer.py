@@ -5,25 +5,28 @@ one (staged), so a retry resumes after the last one.
 
 Invariant: an older version never becomes its key's current version, even if the restore stops halfway. To ensure this,
 a caller that restores only some versions of a key first restores the latest one, which `iter_latest_pending` yields.
+If the repository cannot supply that version, a delete marker stands in for it.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from dataclasses import replace
 from typing import Protocol
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.checksum import crc32c
-from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
 from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
 from dwd.base.units import MIB
-from dwd.base.versions import CURRENT, LATEST
-from dwd.features.backup.core.saved import SavedBlock, SavedVersion
+from dwd.base.versions import CURRENT, LATEST, Versioning
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
+from dwd.features.backup.repository.core.damage import is_repository_damage
 from dwd.features.backup.restore.core.items import Chooser, Item, iter_block_offsets, split_by_size
+from dwd.features.backup.restore.history import list_incomplete_restores
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
@@ -75,25 +78,40 @@ class BlockBudget(Protocol):
 class VersionWriter:
     """Writes one batch of object versions to one bucket.
 
-    `budget` limits the block bytes that all restores on a node hold in memory.
+    `budget` limits the block bytes that all restores on a node hold in memory. A version whose data is damaged in the
+    repository is left out, and added to `unreadable`.
     """
 
     def __init__(self, source: Source, row: BucketRow, propose: Propose, budget: BlockBudget) -> None:
         self._source, self._row, self._propose, self._budget = source, row, propose, budget
         self._dr = source.dr
         self._uncommitted: set[StoredBlock] = set()
+        self.unreadable: dict[VersionName, DwError] = {}
+        """The errors of the versions that were left out, by their names in the backup."""
 
     async def fill(self, items: Sequence[Item]) -> None:
-        """Restores the versions that do not exist in the cluster, unless a client has changed or deleted them."""
-        if len(items) > 2 and not self._source.earlier.tracker and not any(item.saved.blocks for item in items):
+        """Restores the versions that do not exist in the cluster, unless a client has changed or deleted them.
+
+        In a bucket without versions, it also replaces the outdated objects that an incomplete restore has written.
+        """
+        incomplete = list_incomplete_restores(self._dr) if self._row.versioning is Versioning.OFF else []
+        outdated_until = max(
+            (e.outdated_until for e in incomplete if e.target.bucket in {"", self._row.name}), default=0
+        )
+        is_first_attempt = not (self._source.earlier.tracker or outdated_until)
+        if len(items) > 2 and is_first_attempt and not any(item.saved.blocks for item in items):
             # The shard skips what it must not restore. Looking at each version could only shorten the command.
             ends = await self._source.inspect(self._row.name, [items[0].version_lookup, items[-1].version_lookup])
             if all(slot.content is None and not slot.touched for slot in ends):
                 await self._write_versions([(item, 0) for item in items])
                 return
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
-        pairs = zip(items, inspected, strict=True)
-        await self._write_versions([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
+        due = list[Due]()
+        for item, slot in zip(items, inspected, strict=True):
+            present = slot.content.modified if slot.content else 0
+            if not slot.touched and present <= outdated_until and present < item.content.modified:
+                due.append((item, present))
+        await self._write_versions(due)
 
     async def overwrite(self, items: Sequence[Item]) -> None:
         """Makes the latest saved version of each key the one that clients see."""
@@ -128,12 +146,17 @@ class VersionWriter:
             placements.extend(await self._build_small_placements(group))
 
         async def prepare(entry: Due) -> None:
-            placements.append(await self._build_placement(*entry))
+            with self._skipping_damage(entry[0]):
+                placements.append(await self._build_placement(*entry))
 
         try:
             groups = split_by_size(small, _measure_block, bytes_max=GROUP_BYTES, count_max=PLACEMENTS_MAX)
             await RequestWindow(least=GROUPS_AT_ONCE, most=GROUPS_AT_ONCE_MAX).run(groups, prepare_small)
             await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(large, prepare)
+            if self.unreadable:
+                placements += await self._hide_older_versions(due)
+            if not placements:
+                return
             command = PlaceVersions(
                 job=self._source.job,
                 bucket=row.name,
@@ -148,6 +171,27 @@ class VersionWriter:
             if self._uncommitted:
                 self._dr.objects.blocks.discard(list(self._uncommitted))
                 self._uncommitted.clear()
+
+    @contextmanager
+    def _skipping_damage(self, item: Item) -> Iterator[None]:
+        try:
+            yield
+        except Corrupt as error:
+            if not is_repository_damage(error):
+                raise
+            self.unreadable[item.saved.name] = error
+
+    async def _hide_older_versions(self, due: Sequence[Due]) -> list[VersionPlacement]:
+        """Returns a delete marker for each key whose newest version is unreadable while an older one is written."""
+        newest = {item.slot.key: item for item, _ in sorted(due, key=lambda entry: entry[0].content.modified)}
+        written = {item.slot.key for item, _ in due if item.saved.name not in self.unreadable}
+        lost = [item for key, item in newest.items() if key in written and item.saved.name in self.unreadable]
+        shown = await self._source.inspect(self._row.name, [item.latest_lookup for item in lost])
+        return [
+            self._place(await _make_delete_marker(self._source, item), 0)
+            for item, latest in zip(lost, shown, strict=True)
+            if latest.content is None or latest.content.modified < item.content.modified - 1
+        ]
 
     def _place(
         self, item: Item, over: int, block: StoredBlock | None = None, member: BundleMember | None = None
@@ -166,7 +210,7 @@ class VersionWriter:
     async def _build_placement(self, item: Item, over: int) -> VersionPlacement:
         target, blocks = Target(self._row, item.slot.key, _read_class(item)), item.saved.blocks
         if len(blocks) == 1 and not item.content.parts and not blocks[0].salt:
-            return self._place(item, over, await self._store(target, blocks[0]))
+            return self._place(item, over, await self._store(target, item, blocks[0]))
         await self._stage(item, target, over=bool(over))
         return self._place(item, over)
 
@@ -182,9 +226,8 @@ class VersionWriter:
         async with self._budget.hold(
             sum(map(_measure_block, group)), deadline=dr.deadline(SLOW_LINK_SECONDS), line=self
         ):
-            fetched = await self._source.view.read_blocks([item.saved.blocks[0] for item, _ in group])
             shared, alone = list[tuple[Due, bytes]](), list[list[tuple[Due, bytes]]]()
-            for (item, over), data in zip(group, fetched, strict=True):
+            for (item, over), data in await self._fetch_small(group):
                 if item.content.size <= bundled_bytes_max and not _read_class(item):
                     shared.append(((item, over), data))
                 else:
@@ -192,6 +235,19 @@ class VersionWriter:
             bundles = split_by_size(shared, lambda pair: len(pair[1]), bytes_max=BLOCK_BYTES, count_max=MEMBERS_MAX)
             await map_concurrent([*bundles, *alone], store, at_once=VERSIONS_AT_ONCE_MAX)
         return placements
+
+    async def _fetch_small(self, group: Sequence[Due]) -> list[tuple[Due, bytes]]:
+        """Returns those small versions whose block can be read, each with that block."""
+        view = self._source.view
+        with suppress(Corrupt):
+            return list(zip(group, await view.read_blocks([item.saved.blocks[0] for item, _ in group]), strict=True))
+
+        async def fetch(due: Due) -> tuple[Due, bytes] | None:
+            with self._skipping_damage(item := due[0]):
+                return due, await view.read_block(item.saved.blocks[0], item.saved)
+            return None
+
+        return list(filter(None, await map_concurrent(group, fetch, at_once=VERSIONS_AT_ONCE)))
 
     async def _store_together(self, sharing: Sequence[tuple[Due, bytes]]) -> list[VersionPlacement]:
         """Stores the data of small versions as one block, which is a bundle unless there is only one version."""
@@ -236,7 +292,7 @@ class VersionWriter:
                 dot=dot,
                 part=part,
                 within=saved.within,
-                block=await self._store(target, saved),
+                block=await self._store(target, item, saved),
                 salt=saved.salt,
                 storage_class=target.storage_class,
             )
@@ -247,10 +303,10 @@ class VersionWriter:
 
         await RequestWindow(least=BLOCKS_AT_ONCE, most=BLOCKS_AT_ONCE_MAX).run(left, stage)
 
-    async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
+    async def _store(self, target: Target, item: Item, block: SavedBlock) -> StoredBlock:
         dr = self._dr
         async with self._budget.hold(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
-            return await self._store_piece(target, await fetch_saved_block(self._source, block))
+            return await self._store_piece(target, await fetch_saved_block(self._source, block, item.saved))
 
     async def _store_piece(self, target: Target, piece: Piece) -> StoredBlock:
         stored = await payload_codec.store_piece(
@@ -283,9 +339,9 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
     return payload_codec.import_content(source.keys, row, key, item.content), inline
 
 
-async def fetch_saved_block(source: Source, block: SavedBlock) -> Piece:
-    """Reads a block from the repository. Raises Corrupt, and whatever the repository's storage raises."""
-    return _make_piece(block, await source.view.read_block(block))
+async def fetch_saved_block(source: Source, block: SavedBlock, version: SavedVersion | None = None) -> Piece:
+    """Reads a block of a version from the repository. Raises Corrupt, and whatever the repository's storage raises."""
+    return _make_piece(block, await source.view.read_block(block, version))
 
 
 def _measure_block(due: Due) -> int:
@@ -334,7 +390,7 @@ async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIte
     """Yields the versions to restore before `items`, so that no old version becomes a key's current version.
 
     That could happen if `items` lacks a key's latest saved version and the cluster has nothing newer. For each such
-    key, this yields the latest version that is not yet restored.
+    key, this yields the latest version that is not yet restored, and then a delete marker if it is still missing.
     """
     whole = {item.slot.key for item in items if item.resume}
     partial = sorted((item for item in items if item.slot.key not in whole), key=lambda item: item.content.modified)
@@ -343,11 +399,15 @@ async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIte
         if shown.content is None or shown.content.modified < item.content.modified:
             name = item.saved.name
             if newest := await find_pending_version(source, iter_key_items(source, name.bucket, name.key), LATEST):
-                yield await _make_delete_marker(source, newest) if newest.saved.lacks_data else newest
+                if not newest.saved.lacks_data:
+                    yield newest
+                (written,) = await source.inspect(item.bucket, [newest.version_lookup])
+                if written.content is None and not written.touched and newest.content.modified > item.content.modified:
+                    yield await _make_delete_marker(source, newest)
 
 
 async def _make_delete_marker(source: Source, unsaved: Item) -> Item:
-    """Returns a delete marker to stand in for a version whose data the backup lacks.
+    """Returns a delete marker to stand in for a version whose data the backup lacks, or has lost.
 
     The marker is just older than that version, so that another backup can still restore the version as current. If
     another saved version has that timestamp, the marker is just newer instead.

@@ -250,6 +250,10 @@ class RestoreProof(_message.Message):
     UNSAVED_FIELD_NUMBER: _builtins.int
     UNSAVED_NAMES_FIELD_NUMBER: _builtins.int
     REPAIRED_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    OUTDATED_FIELD_NUMBER: _builtins.int
+    DAMAGED_FILES_FIELD_NUMBER: _builtins.int
+    HAS_LOST_NAMES_FIELD_NUMBER: _builtins.int
     proven: _builtins.int
     proven_bytes: _builtins.int
     spared: _builtins.int
@@ -266,8 +270,18 @@ class RestoreProof(_message.Message):
     """The number of versions whose data is missing from the backup. `unsaved_names` lists the first few."""
     repaired: _builtins.int
     """The number of versions that were unreadable and were rewritten from the backup."""
+    missing: _builtins.int
+    """The number of versions that were not restored because the repository is damaged."""
+    outdated: _builtins.int
+    """The number of verified versions that a damaged file may have replaced or removed."""
+    has_lost_names: _builtins.bool
+    """True if names are unreadable in some key ranges, so that more versions may be missing than are counted."""
     @_builtins.property
     def unsaved_names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def damaged_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The first few damaged files of the repository."""
+
     def __init__(
         self,
         *,
@@ -282,11 +296,107 @@ class RestoreProof(_message.Message):
         unsaved: _builtins.int = ...,
         unsaved_names: _abc.Iterable[_builtins.str] | None = ...,
         repaired: _builtins.int = ...,
+        missing: _builtins.int = ...,
+        outdated: _builtins.int = ...,
+        damaged_files: _abc.Iterable[_builtins.str] | None = ...,
+        has_lost_names: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "left_out", b"left_out", "manifest_root", b"manifest_root", "proven", b"proven", "proven_bytes", b"proven_bytes", "repaired", b"repaired", "restored_root", b"restored_root", "saved_root", b"saved_root", "spared", b"spared", "unsaved", b"unsaved", "unsaved_names", b"unsaved_names"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["damaged_files", b"damaged_files", "has_lost_names", b"has_lost_names", "kept", b"kept", "left_out", b"left_out", "manifest_root", b"manifest_root", "missing", b"missing", "outdated", b"outdated", "proven", b"proven", "proven_bytes", b"proven_bytes", "repaired", b"repaired", "restored_root", b"restored_root", "saved_root", b"saved_root", "spared", b"spared", "unsaved", b"unsaved", "unsaved_names", b"unsaved_names"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestoreProof: _TypeAlias = RestoreProof  # noqa: Y015
+
+@_typing.final
+class ListMissingVersionsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    JOB_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    job: _builtins.str
+    after: _builtins.str
+    """The previous page's `next_after`."""
+    def __init__(
+        self,
+        *,
+        job: _builtins.str = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "job", b"job"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListMissingVersionsRequest: _TypeAlias = ListMissingVersionsRequest  # noqa: Y015
+
+@_typing.final
+class MissingVersion(_message.Message):
+    """A version under its name in the backup, or a range of keys in which versions may be missing or outdated."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    VERSION_FIELD_NUMBER: _builtins.int
+    LAST_BUCKET_FIELD_NUMBER: _builtins.int
+    LAST_KEY_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    state: _builtins.str
+    """"missing" or "range"."""
+    bucket: _builtins.str
+    """Empty for a range that covers all keys."""
+    key: _builtins.str
+    version: _builtins.str
+    """The S3 version ID. It is "null" in a bucket without versioning, and empty for a range."""
+    last_bucket: _builtins.str
+    """With `last_key`, the inclusive end of a range."""
+    last_key: _builtins.str
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        state: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        version: _builtins.str = ...,
+        last_bucket: _builtins.str = ...,
+        last_key: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "last_bucket", b"last_bucket", "last_key", b"last_key", "reason", b"reason", "state", b"state", "version", b"version"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MissingVersion: _TypeAlias = MissingVersion  # noqa: Y015
+
+@_typing.final
+class ListMissingVersionsReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    next_after: _builtins.str
+    """Empty after the last page."""
+    @_builtins.property
+    def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___MissingVersion]:
+        """It may be empty although more pages follow."""
+
+    def __init__(
+        self,
+        *,
+        versions: _abc.Iterable[Global___MissingVersion] | None = ...,
+        next_after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next_after", b"next_after", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListMissingVersionsReply: _TypeAlias = ListMissingVersionsReply  # noqa: Y015

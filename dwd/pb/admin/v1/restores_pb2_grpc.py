@@ -39,6 +39,11 @@ class RestoresStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.FromString,
                 _registered_method=True)
+        self.ListMissingVersions = channel.unary_unary(
+                '/dwd.admin.v1.Restores/ListMissingVersions',
+                request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.FromString,
+                _registered_method=True)
         self.ThrottleRestore = channel.unary_unary(
                 '/dwd.admin.v1.Restores/ThrottleRestore',
                 request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreRequest.SerializeToString,
@@ -61,6 +66,14 @@ class RestoresServicer:
 
     def GetRestore(self, request, context):
         """Returns the recovery point of a restore, and its verification result after it has finished.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListMissingVersions(self, request, context):
+        """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
+        repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -96,6 +109,11 @@ def add_RestoresServicer_to_server(servicer, server):
                     servicer.GetRestore,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.SerializeToString,
+            ),
+            'ListMissingVersions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListMissingVersions,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.SerializeToString,
             ),
             'ThrottleRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.ThrottleRestore,
@@ -140,6 +158,33 @@ class Restores:
             '/dwd.admin.v1.Restores/GetRestore',
             dwd_dot_admin_dot_v1_dot_restores__pb2.GetRestoreRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_restores__pb2.RestoreInfo.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListMissingVersions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Restores/ListMissingVersions',
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -33,6 +33,10 @@ class RestoresStub:
     def __new__(cls, channel: _aio.Channel) -> RestoresAsyncStub: ...
     GetRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.GetRestoreRequest, _restores_pb2.RestoreInfo]
     """Returns the recovery point of a restore, and its verification result after it has finished."""
+    ListMissingVersions: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ListMissingVersionsRequest, _restores_pb2.ListMissingVersionsReply]
+    """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
+    repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+    """
     ThrottleRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]
     """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
     restore, or has ended).
@@ -49,6 +53,10 @@ class RestoresAsyncStub(RestoresStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     GetRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.GetRestoreRequest, _restores_pb2.RestoreInfo]  # type: ignore[assignment]
     """Returns the recovery point of a restore, and its verification result after it has finished."""
+    ListMissingVersions: _aio.UnaryUnaryMultiCallable[_restores_pb2.ListMissingVersionsRequest, _restores_pb2.ListMissingVersionsReply]  # type: ignore[assignment]
+    """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
+    repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+    """
     ThrottleRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]  # type: ignore[assignment]
     """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
     restore, or has ended).
@@ -68,6 +76,16 @@ class RestoresServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_restores_pb2.RestoreInfo, _abc.Awaitable[_restores_pb2.RestoreInfo]]:
         """Returns the recovery point of a restore, and its verification result after it has finished."""
+
+    @_abc_1.abstractmethod
+    def ListMissingVersions(
+        self,
+        request: _restores_pb2.ListMissingVersionsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restores_pb2.ListMissingVersionsReply, _abc.Awaitable[_restores_pb2.ListMissingVersionsReply]]:
+        """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
+        repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+        """
 
     @_abc_1.abstractmethod
     def ThrottleRestore(

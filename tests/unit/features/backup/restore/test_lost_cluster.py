@@ -238,8 +238,9 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
     restore = await new.node.run("backup.restore", repo=ORIGIN, accounts="true")
     take_over = await new.node.run("backup.take_over", repo=ORIGIN)
 
-    assert ["HAS LOST" in one.result for one in (restore, take_over)] == [is_lost] * 2
-    assert "outdated copy" in restore.result
+    assert ["HAS LOST" in said for said in (restore.error, take_over.result)] == [is_lost] * 2
+    assert restore.error_code == ("restore.incomplete" if is_lost else "")
+    assert "outdated copy" in restore.error + restore.result
     scan = RepoScan(await open_named_repo(new.parts, "vault"))
     await scan.scan_all({})
     assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)

@@ -26,7 +26,7 @@ from dwd.base.formats.classification import (
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import Lock, LockMode
 from dwd.features.backup.maintenance.registry import remove_repo
-from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.progress import Pending, pending_restores, status_lines
@@ -258,14 +258,14 @@ async def test_archive_is_read_once_when_that_takes_longer_than_a_deletion_waits
         monkeypatch.setattr(JobRunner, "work", AsyncMock(return_value=Progress.IDLE))
         await fresh.start()
     fresh.parts.objects.restores.port = InstantRestores(sources := Sources(fresh.parts))
-    view, reads = Reader.view, list[object]()
+    view, reads = SalvageReader.view, list[object]()
 
     async def outlasting(*arguments: Any) -> Any:
         reads.append(arguments)
         first.cancel()
         return await view(*arguments)
 
-    monkeypatch.setattr(Reader, "view", outlasting)
+    monkeypatch.setattr(SalvageReader, "view", outlasting)
     async with asyncio.TaskGroup() as group:
         first = group.create_task(delete(fresh, made.version))
     for _ in range(2):
