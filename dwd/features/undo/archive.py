@@ -13,13 +13,14 @@ from dwd.base.versions import NULL_VERSION, is_hidden_version
 from dwd.features.backup.capture.flush import flush_policy
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.core.saved import SavedChange
-from dwd.features.backup.repository.archive import FOR_EVER, SegmentWalk, is_archive_pruned, load_segments
+from dwd.features.backup.repository.archive import FOR_EVER, is_archive_pruned
 from dwd.features.backup.repository.core.rows import Row, decode_row, decode_sort_key, sort_prefix
 from dwd.features.backup.repository.core.segments import decode_segment
 from dwd.features.backup.repository.core.values import Manifest
-from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.salvage.files import SalvageRepository
+from dwd.features.backup.repository.salvage.segments import iter_contents
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.repository.spool import END, Spool
-from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.spec import UndoSpec
 
@@ -29,27 +30,34 @@ _NUMBER_BYTES = 8
 class Archive:
     """Sorts archived changes on disk. A sort key has the inverted time of the write before its version ID."""
 
-    def __init__(self, repository: Repository, spec: UndoSpec, start: Stamp) -> None:
+    def __init__(self, repository: SalvageRepository, spec: UndoSpec, start: Stamp) -> None:
         self._repository, self._spec, self._start = repository, spec, start
         self._spool = Spool(repository.scratch)
         self.is_complete = False
         """Whether it has every change from the start of the undo until it was opened."""
+        self.damage: DwError | None = None
+        """The error of the first segment that is missing or damaged."""
 
     async def add_changes(self, manifest: Manifest, until: Stamp) -> Stamp:
-        """Reads the changes that follow a backup. Returns the time up to which none is missing."""
+        """Reads the changes that follow a backup. Returns the time up to which none is missing, except by `damage`."""
         repository = self._repository
         if await is_archive_pruned(repository, manifest):
             return manifest.cut
-        walks = [SegmentWalk(repository, manifest, start) for start in manifest.positions]
-        for walk in walks:
-            async for plain in load_segments(repository, walk.segments(until)):
+        ends = []
+        for start in manifest.positions:
+            covered = manifest.cut
+            async for loaded in iter_contents(repository, manifest, start, until):
+                if isinstance(loaded, DwError):
+                    self.damage = self.damage or loaded
+                    continue
+                segment, plain = loaded
+                covered = max(covered, segment.watermark)
                 packs, changes = await asyncio.to_thread(decode_segment, plain)
                 if repository.config.format > 1:
                     repository.index.archived_packs.update(packs)
                 await self._spool.put(self._select(changes))
-            if walk.hole and walk.covered < until:
-                raise walk.hole
-        return min((walk.covered for walk in walks), default=manifest.cut)
+            ends.append(covered)
+        return min(ends, default=manifest.cut)
 
     async def iter_changes(self, prefix: str, after: str) -> AsyncGenerator[SavedChange, None]:
         """Yields the writes, and the deletions of null versions, by key and then newest first."""
@@ -72,7 +80,7 @@ class Archive:
                 yield stamp, (name[:-_NUMBER_BYTES] + age.to_bytes(_NUMBER_BYTES) + name[-_NUMBER_BYTES:], row)
 
 
-async def open_archive(sources: Sources, repo: str, view: View, spec: UndoSpec) -> Archive:
+async def open_archive(sources: Sources, repo: str, view: SalvageView, spec: UndoSpec) -> Archive:
     """Returns what the view's policy has archived since. Raises what reading the repository raises."""
     dr, base = sources.dr, view.manifest
     now = stamp_from_unix_ms(dr.clock.unix_ms() - 1)
@@ -90,5 +98,5 @@ async def open_archive(sources: Sources, repo: str, view: View, spec: UndoSpec) 
         end = await archive.add_changes(manifest, following.cut if following else FOR_EVER)
         if manifest.cut <= reached:
             reached = max(reached, end)
-    archive.is_complete = reached >= now
+    archive.is_complete = reached >= now and archive.damage is None
     return archive

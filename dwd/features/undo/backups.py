@@ -10,7 +10,7 @@ from dwd.base.ids import JobId, Stamp
 from dwd.features.backup.capture.flush import force_flush_all
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.core.saved import Scope
-from dwd.features.backup.repository.view import View
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import Earlier, Restoration
 from dwd.features.backup.restore.source import Source
@@ -28,7 +28,9 @@ class RecoveryPoint:
     stamp: Stamp
 
 
-async def choose_backup(sources: Sources, spec: UndoSpec, bucket: BucketRow) -> tuple[RecoveryPoint, View] | None:
+async def choose_backup(
+    sources: Sources, spec: UndoSpec, bucket: BucketRow
+) -> tuple[RecoveryPoint, SalvageView] | None:
     """Returns the bucket's newest saved state from before `spec.since`, if there is one.
 
     Raises NotFound if the requested repository has none, SafetyRefused, and what reading a repository raises.
@@ -40,7 +42,7 @@ async def choose_backup(sources: Sources, spec: UndoSpec, bucket: BucketRow) -> 
         async for record in policies(sources.dr).each()
         if record.value.scope.covers(spec.bucket, spec.prefix)
     }
-    best: tuple[RecoveryPoint, View] | None = None
+    best: tuple[RecoveryPoint, SalvageView] | None = None
     for repo in [spec.repo] if spec.repo else sorted(covering):
         try:
             view = await _open_newest(sources, repo, spec)
@@ -61,7 +63,7 @@ async def open_source(sources: Sources, point: RecoveryPoint, spec: UndoSpec, jo
     return await sources.open(record, {"repo": point.repo, "bucket": spec.bucket, "prefix": spec.prefix})
 
 
-async def _open_newest(sources: Sources, repo: str, spec: UndoSpec) -> View | None:
+async def _open_newest(sources: Sources, repo: str, spec: UndoSpec) -> SalvageView | None:
     reader, wanted = await sources.reader(repo), Stamp(spec.since - 1)
     scope = Scope(bucket=spec.bucket, prefix=spec.prefix)
     with suppress(NotFound):
@@ -78,11 +80,12 @@ async def _open_newest(sources: Sources, repo: str, spec: UndoSpec) -> View | No
     return await reader.view_at(stamp, policy=policy, scope=scope)
 
 
-async def _has_bucket(sources: Sources, repo: str, view: View, bucket: BucketRow) -> bool:
+async def _has_bucket(sources: Sources, repo: str, view: SalvageView, bucket: BucketRow) -> bool:
     """Returns whether the backup has the bucket. Raises SafetyRefused if that was another user's bucket."""
     spec = parse_spec({"repo": repo, "bucket": bucket.name})
     source = Source(sources.dr, spec, view, job=JobId(0), started=view.stamp, earlier=Earlier())
     if (owner := await source.owner_of(bucket.name)) and not sources.dr.meta.view.has_owned(owner, bucket):
         message = f"bucket {bucket.name} belongs to {bucket.owner}, but to {owner} in repository {repo}"
         raise SafetyRefused("undo.other_owner", message, hint=_HINT)
-    return bool(owner)
+    has_lost_settings = bool(view.doubts) and view.manifest.cluster == sources.dr.cluster
+    return bool(owner) or (has_lost_settings and bucket.created <= view.stamp)

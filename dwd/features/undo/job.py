@@ -21,6 +21,7 @@ from dwd.base.ids import JobId, RegionId, Stamp, job_name, stamp_from_unix_ms, s
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import UNIX_MS_MAX, format_instant, join_first_few
 from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.wiring import instant_restores
@@ -30,7 +31,15 @@ from dwd.features.undo.backups import open_source
 from dwd.features.undo.coverage import Keeping
 from dwd.features.undo.decisions import MISSING_MAX, NO_END, Decision, Outcome, Selection
 from dwd.features.undo.overwriter import Overwriter, overwrite_keys
-from dwd.features.undo.planner import BUCKET, SETTINGS, Details, may_name_keys, open_scanner, plan_undo
+from dwd.features.undo.planner import (
+    BUCKET,
+    DAMAGE_LINES_MAX,
+    SETTINGS,
+    Details,
+    may_name_keys,
+    open_scanner,
+    plan_undo,
+)
 from dwd.features.undo.reverter import Reverter
 from dwd.features.undo.scan import Scanner
 from dwd.features.undo.settings import review_settings
@@ -68,6 +77,8 @@ class _Cursor:
     is_complete: bool = False
     has_matched: bool = False
     may_hide_loss: bool = False
+    damage: list[str] = field(default_factory=list)
+    """Where the backup may lack objects or changes."""
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
@@ -182,6 +193,8 @@ class _Undo:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
                     return
                 cursor.tally.add(decisions)
+                damage = scanner.describe_damage(names_keys=may_name_keys(self._dr, bucket.name))
+                cursor.damage = list(dict.fromkeys((*cursor.damage, *damage)))[:DAMAGE_LINES_MAX]
                 cursor.has_matched |= scanner.has_matched
                 cursor.after, cursor.is_complete, done = page.after, page.is_last, cursor.tally.actions
                 total = job.plan.total and max(done, job.plan.total)
@@ -208,18 +221,20 @@ class _Undo:
         bucket = await self._prepare_bucket(replaces=any(decision.latest for decision in due))
         if dr.meta.view.get_strong_config(bucket.name):
             if source:
-                return _mark_skipped(decisions, await Overwriter(source, job, bucket, budget).overwrite(due))
-            return _mark_skipped(decisions, await overwrite_keys(dr, job, bucket, due))
+                overwriter = Overwriter(source, job, bucket, budget)
+                return _mark_skipped(decisions, await overwriter.overwrite(due), overwriter.unreadable)
+            return _mark_skipped(decisions, await overwrite_keys(dr, job, bucket, due), set())
         reverter = Reverter(dr, job, bucket, cursor.stamp)
         if not await reverter.revert([decision for decision in due if decision.saved is None]):
             return None
         saved = [decision.saved for decision in due if decision.saved]
         skipped = await reverter.restore(saved, source, budget) if source else set()
-        has_more = any(len(decision.missing) == MISSING_MAX for decision in decisions)
-        if not await reverter.put_back(missing, source, budget) or has_more:
+        is_applied = await reverter.put_back(missing, source, budget)
+        full = (decision for decision in decisions if len(decision.missing) == MISSING_MAX)
+        if not is_applied or any(_count_unreadable(decision, reverter.unreadable) < MISSING_MAX for decision in full):
             cursor.has_matched = True
             return None
-        return _mark_skipped(decisions, skipped)
+        return _mark_skipped(decisions, skipped, reverter.unreadable)
 
     async def _prepare_bucket(self, *, replaces: bool) -> BucketRow:
         """Makes the bucket keep the objects that are about to be replaced, and returns it. Raises SafetyRefused."""
@@ -285,9 +300,11 @@ class _Undo:
         ):
             parts.insert(0, doubt)
         needs_proof = spec.check or not (has_written or has_backup or cursor.has_matched)
-        if tally.unresolved or former or (doubt and needs_proof and not self._details.is_forced):
+        parts[:0] = cursor.damage
+        is_damaged = bool(tally.unresolved or former or cursor.damage)
+        if is_damaged or (doubt and needs_proof and not self._details.is_forced):
             await _close_trackers(self._sources, self._job)
-            hint = _DAMAGE_HINT if tally.unresolved or former else _DOUBT_HINT
+            hint = _DAMAGE_HINT if is_damaged else _DOUBT_HINT
             raise Conflict("undo.incomplete", f"the undo is incomplete: {'; '.join(former + parts)}", hint=hint)
         if not has_written and BUCKET not in self._job.plan.steps:
             parts.insert(0, "nothing is left that this undo would change")
@@ -301,5 +318,20 @@ async def _close_trackers(sources: Sources, job: RunningJob) -> None:
                 await job.report()
 
 
-def _mark_skipped(decisions: list[Decision], skipped: set[str]) -> list[Decision]:
-    return [Decision(each.key, Outcome.CHANGED_LATER) if each.key in skipped else each for each in decisions]
+def _mark_skipped(decisions: list[Decision], changed: set[str], unreadable: set[VersionName]) -> list[Decision]:
+    """Corrects the outcomes of the keys that clients have changed, or whose data the repository cannot supply."""
+
+    def correct(decision: Decision) -> Decision:
+        lost = _count_unreadable(decision, unreadable)
+        is_all_lost = lost and lost == len(decision.missing) and not decision.needs_write
+        if is_all_lost or (decision.saved and decision.saved.name in unreadable):
+            return Decision(decision.key, Outcome.UNRECOVERABLE)
+        if decision.key in changed:
+            return Decision(decision.key, Outcome.CHANGED_LATER)
+        return decision._replace(is_partial=True) if lost else decision
+
+    return list(map(correct, decisions))
+
+
+def _count_unreadable(decision: Decision, unreadable: set[VersionName]) -> int:
+    return sum(isinstance(version, SavedVersion) and version.name in unreadable for version in decision.missing)

@@ -9,14 +9,15 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 
-from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
+from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 from dwd.base.units import MIB
 from dwd.base.versions import NULL_VERSION
 from dwd.base.writers import add_writer
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.core.saved import SavedVersion, VersionName
+from dwd.features.backup.repository.core.damage import is_repository_damage
 from dwd.features.backup.restore.core.items import Item
 from dwd.features.backup.restore.instant import BackupSource
 from dwd.features.backup.restore.source import Source
@@ -105,13 +106,15 @@ class Overwriter:
 
     def __init__(self, source: Source, job: RunningJob, bucket: BucketRow, budget: ByteBudget) -> None:
         self._source, self._job, self._bucket, self._budget, self._dr = source, job, bucket, budget, source.dr
+        self.unreadable: set[VersionName] = set()
+        """The saved versions that were left out because the repository is damaged."""
 
     async def overwrite(self, decisions: Sequence[Decision]) -> set[str]:
         """Replaces or deletes the objects. Returns the keys that it skipped, because clients have changed them."""
         return await overwrite_keys(self._dr, self._job, self._bucket, decisions, self._put)
 
     async def _put(self, saved: SavedVersion, condition: Precondition) -> bool:
-        """Stores the saved object in one part, with its ETag and checksum. Returns False if the key has changed."""
+        """Stores the saved object in one part, with its ETag and checksum. Returns False if that is left undone."""
         context, bucket, key, content = self._dr.objects, self._bucket, saved.name.key, saved.content
         item = Item(saved=saved, bucket=bucket.name, slot=Slot(key=key, name=NULL_VERSION), content=content)
         if await self._has_changed(item):
@@ -120,7 +123,13 @@ class Overwriter:
         protection = choose_protection(context.keys, bucket, key, object_encryption(content.sealing), headers)
         deadline = self._dr.deadline(BLOCK_SECONDS + content.size / BYTES_PER_SECOND_MIN)
         upload = Upload(context, Target(bucket, key, headers.storage_class), protection.packer, deadline=deadline)
-        stored = await upload.run(_SavedBody(length=content.size, stream=self._read(item, deadline)))
+        try:
+            stored = await upload.run(_SavedBody(length=content.size, stream=self._read(item, deadline)))
+        except Corrupt as error:
+            if not is_repository_damage(error):
+                raise
+            self.unreadable.add(saved.name)
+            return False
         if await self._has_changed(item):  # the condition would miss a client's write of the same bytes
             await upload.discard()
             return False

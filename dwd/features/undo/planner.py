@@ -16,7 +16,7 @@ from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.view import View
+from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo import coverage
 from dwd.features.undo.archive import open_archive
@@ -40,6 +40,7 @@ from dwd.objects.setting_history import hash_setting
 
 SETTINGS, OBJECTS, CHECK = "revert settings", "revert objects", "check objects"
 BUCKET = "restore bucket"
+DAMAGE_LINES_MAX = 3
 PAGE_KEYS = 500
 SAMPLE_SECONDS = 3.0
 SAMPLE_KEYS = 5_000
@@ -93,7 +94,7 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
     sample = Sample(dr, scanner)
     await sample.collect(SAMPLE_SECONDS, SAMPLE_KEYS)
     settings = {setting.kind: hash_setting(setting.current) for setting in review.reverted}
-    waits = not (force or selection.is_strong)
+    waits, names_keys = not (force or selection.is_strong), may_name_keys(dr, spec.bucket)
     return JobPlan(
         steps=(CHECK,) if spec.check else (BUCKET if is_deleted else SETTINGS, OBJECTS),
         lines=(f"check that nothing is left to undo of {spec.description}; change nothing",)
@@ -109,7 +110,10 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
             *_list_live_writers(dr, spec),
             *(("writes that have not arrived from other regions may be hidden or missed",) if force else ()),
         ),
-        estimates=tuple(sample.describe(names_keys=may_name_keys(dr, spec.bucket))),
+        estimates=(
+            *sample.describe(names_keys=names_keys),
+            *scanner.describe_damage(names_keys=names_keys)[:DAMAGE_LINES_MAX],
+        ),
         total=sample.tally.actions if sample.is_whole else 0,
         unit="keys",
         details=to_json(
@@ -133,7 +137,7 @@ async def list_decisions(sources: Sources, spec: UndoSpec, after: str) -> Page:
 
 
 async def open_scanner(
-    sources: Sources, spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None, backup: View | None
+    sources: Sources, spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None, backup: SalvageView | None
 ) -> Scanner:
     """Opens all records of the bucket's past."""
     dr = sources.dr
@@ -171,7 +175,7 @@ async def _review_if_present(dr: DrContext, spec: UndoSpec) -> SettingsReview:
 
 async def _choose_needed_backup(
     sources: Sources, spec: UndoSpec, bucket: BucketRow
-) -> tuple[RecoveryPoint, View] | tuple[None, None]:
+) -> tuple[RecoveryPoint, SalvageView] | tuple[None, None]:
     """Opens no repository unasked while the trash has all that was destroyed."""
     dr = sources.dr
     is_required = dr.meta.view.get_strong_config(spec.bucket) and not Trash(dr.meta, dr.clock).seconds(spec.bucket)

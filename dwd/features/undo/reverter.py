@@ -13,7 +13,7 @@ from dwd.base.units import KIB
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
 from dwd.base.writers import Writer, add_writer
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.restore.core.items import Item, split_by_size
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import VersionWriter
@@ -43,6 +43,8 @@ class Reverter:
     def __init__(self, dr: DrContext, job: RunningJob, bucket: BucketRow, stamp: Stamp) -> None:
         self._dr, self._job, self._bucket, self._stamp = dr, job, bucket, stamp
         self._writer = identify_job(dr.meta, UNDO_USER, job.id)
+        self.unreadable: set[VersionName] = set()
+        """The saved versions that were left out because the repository is damaged."""
 
     async def revert(self, decisions: Sequence[Decision]) -> bool:
         """Returns keys to their earlier versions, or hides them. Returns False if some key has changed meanwhile."""
@@ -65,7 +67,8 @@ class Reverter:
         count = await self._propose(due)
         if source:
             for batch in self._split(items):
-                await VersionWriter(source, self._bucket, self._job.shard, budget).fill(batch)
+                await (writer := VersionWriter(source, self._bucket, self._job.shard, budget)).fill(batch)
+                self.unreadable.update(writer.unreadable)
         return count == len(due)
 
     async def restore(self, versions: Sequence[SavedVersion], source: Source, budget: ByteBudget) -> set[str]:
@@ -82,6 +85,7 @@ class Reverter:
                 await writer.replace([(item, replaced.get(item.slot.key, 0)) for item in batch])
             else:
                 await writer.fill(batch)
+            self.unreadable.update(writer.unreadable)
         return changed
 
     def _split(self, items: Sequence[Item]) -> Iterator[Sequence[Item]]:

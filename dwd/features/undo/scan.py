@@ -10,10 +10,11 @@ from typing import NamedTuple
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion
-from dwd.features.backup.repository.view import View
+from dwd.features.backup.repository.salvage.view import SalvageView
+from dwd.features.backup.repository.tree_reader import describe_keys
 from dwd.features.undo import streams
 from dwd.features.undo.archive import Archive
-from dwd.features.undo.decisions import Decision, KeyHistory, Selection
+from dwd.features.undo.decisions import NO_END, Decision, KeyHistory, Selection
 from dwd.features.undo.streams import Deletion, Event, Stream
 from dwd.meta.core.shard.commands import BATCH_MAX
 from dwd.meta.core.shard.queries import ListVersions
@@ -38,7 +39,9 @@ class Page(NamedTuple):
 class Scanner:
     """Decides the keys of one undo."""
 
-    def __init__(self, dr: DrContext, selection: Selection, backup: View | None, archive: Archive | None) -> None:
+    def __init__(
+        self, dr: DrContext, selection: Selection, backup: SalvageView | None, archive: Archive | None
+    ) -> None:
         self._dr, self.selection, self._backup, self._archive = dr, selection, backup, archive
         self.has_matched = False
         """Whether it has met a selected change, even one that is undone already."""
@@ -58,7 +61,7 @@ class Scanner:
                         writes += 1 + len(decision.missing)
                     after, compared, history = history.key, compared + 1, None
                 if event.fact:
-                    history = history or KeyHistory(event.key, self.selection)
+                    history = history or self._begin(event.key, self.selection)
                     _add(history, event)
                 elif not event.stamp:
                     after = event.key
@@ -71,18 +74,37 @@ class Scanner:
 
     async def decide_key(self, key: str) -> Decision | None:
         selection = replace(self.selection, spec=replace(self.selection.spec, prefix=key))
-        history = KeyHistory(key, selection)
+        history: KeyHistory | None = None
         async with aclosing(self._merge(selection, "", ONE_KEY_PAGE)) as events:
             async for event in events:
                 if event.key != key:
                     break
-                _add(history, event)
-        return self._decide(history)
+                _add(history := history or self._begin(key, selection), event)
+        return self._decide(history or self._begin(key, selection))
+
+    def describe_damage(self, *, names_keys: bool) -> list[str]:
+        """Says where the scan has found that the backup may lack objects or changes."""
+        lines = []
+        for lost in self._backup.losses if self._backup else ():
+            keys = describe_keys(lost.first, lost.last) if names_keys and lost.first else "objects"
+            lines.append(f"the backup may lack {keys}, or have outdated ones: {lost.error.message}")
+        if self._archive and (error := self._archive.damage):
+            lines.append(f"some of the archived changes are unknown: {error.message}")
+        return lines
+
+    def _begin(self, key: str, selection: Selection) -> KeyHistory:
+        return KeyHistory(
+            key, selection if self._is_backup_complete(key) else replace(selection, recorded_after=NO_END)
+        )
+
+    def _is_backup_complete(self, key: str) -> bool:
+        """Returns False if the backup may have lost versions of the key. It must then not be taken for a new key."""
+        return self._backup is None or self._backup.find_loss(self.selection.spec.bucket, key) is None
 
     def _decide(self, history: KeyHistory) -> Decision | None:
         self.has_matched |= history.has_matched
         self.may_hide_loss |= history.may_hide_loss
-        return history.decide(has_backup=self._backup is not None)
+        return history.decide(has_backup=self._backup is not None and self._is_backup_complete(history.key))
 
     async def _merge(self, selection: Selection, after: str, limit: int) -> Stream:
         """Merges the streams. Without a backup, it reads only recent versions, and the latest of each changed key."""
@@ -117,7 +139,9 @@ class Scanner:
                     del heads[source]
 
 
-def scan(dr: DrContext, selection: Selection, backup: View | None, after: str = "") -> AsyncGenerator[Page, None]:
+def scan(
+    dr: DrContext, selection: Selection, backup: SalvageView | None, after: str = ""
+) -> AsyncGenerator[Page, None]:
     """Works like `Scanner.iter_pages`, without the changes that followed the backup."""
     return Scanner(dr, selection, backup, None).iter_pages(after)
 

@@ -283,6 +283,42 @@ async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, 
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("lost", [b"inline" * 200, LARGE * 200], ids=["inline", "block"])
+async def test_undo_goes_on_past_a_damaged_pack_and_names_its_key(plain, tmp_path, lost):
+    await turn_trash_off(plain)
+    await write(plain, OWNER, a=lost)
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    (pack,) = (tmp_path / "vault").glob("packs/*")
+    await write(plain, OWNER, b=LARGE)
+    await plain.back_up()
+    since, intact = await now(), pack.read_bytes()
+    await write(plain, THIEF, a=b"x", b=b"x")
+    pack.write_bytes(b"")
+    job = await undo(plain, since, access_key="leaked", fails=INCOMPLETE)
+    assert "cannot be recovered, left alone: 1 ('a')" in job.error
+    assert await read_all(plain) == {"a": b"x", "b": LARGE}
+    pack.write_bytes(intact)
+    await undo(plain, since, access_key="leaked")
+    assert await read_all(plain) == {"a": lost, "b": LARGE}
+
+
+@pytest.mark.slow
+async def test_undo_deletes_no_key_that_a_lost_page_may_have_named(plain, tmp_path):
+    await turn_trash_off(plain)
+    await write(plain, OWNER, a=b"good")
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    since = await now()
+    await write(plain, THIEF, a=b"x", note=b"pay")
+    for page in (tmp_path / "vault").glob("pages/*"):
+        page.unlink()
+    job = await undo(plain, since, access_key="leaked", fails=INCOMPLETE)
+    assert "the backup may lack" in job.error
+    assert await read_all(plain) == {"a": b"x"}
+
+
+@pytest.mark.slow
 async def test_destroyed_version_returns_from_a_backup_which_keeps_writers(site, tmp_path):
     await turn_trash_off(site)
     await write(site, OTHER, a=b"older", b=None)
@@ -377,7 +413,9 @@ async def test_scan_beside_a_backup_pauses_within_a_key(site, monkeypatch):
             await write(site, caller, a=caller.access_key.encode())
     selection = Selection(spec=parse_spec({"bucket": "photos", "since": since}, CLOCK.unix_ms()))
     dr = SimpleNamespace(meta=site.meta, deadline=soon)
-    pages = [page async for page in scan(dr, selection, SimpleNamespace(versions=no_versions))]
+    pages = [
+        page async for page in scan(dr, selection, SimpleNamespace(versions=no_versions, find_loss=lambda *_: None))
+    ]
     assert [len(page.decisions) for page in pages] == [0] * 7 + [1]
 
 
