@@ -29,7 +29,7 @@ from tests.support.cli.scripted_node import Node, Ran
 Dwctl = Callable[..., Ran]
 
 READ = """
-    access of; access who; ldap show;
+    access of; access who; bucket compare; heal damaged; ldap show;
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
     role show; failover readiness; diff; export; approval list; approval show;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
