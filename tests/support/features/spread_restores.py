@@ -7,20 +7,24 @@ from collections import Counter
 from contextlib import asynccontextmanager
 from unittest.mock import AsyncMock
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.features.backup.restore import item_step, slice_server, source, spread
 from dwd.features.backup.restore import peers as peers_module
 from dwd.features.backup.restore.core.projection import Machine
 from dwd.features.backup.restore.core.sample import VERSION_WORK_BYTES
+from dwd.features.backup.restore.item_loop import ItemLoop
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.peers import SliceOrder, SliceStatus
 from dwd.features.backup.restore.slice_server import RestoreSliceServer
 from dwd.features.backup.restore.sources import Sources
+from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.jobs.runner import JobRunner
 from tests.support.fakes.dr_node import backup_kinds, dr_node
+from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.restore_site import Site
+from tests.support.fakes.waiting import until
 
 
 class LocalRestorePeers:
@@ -75,3 +79,42 @@ async def open_spread_site(path, owner, monkeypatch):
         site.peers = peers[0]
         await site.attach(owner)
         yield site
+
+
+class Batches:
+    """Records the batches of all nodes as (step, bucket, key). `before` is awaited with the job and the batch."""
+
+    def __init__(self, monkeypatch):
+        self.seen, self.before, process = [], None, ItemLoop._process_batch
+
+        async def record(loop, batch):
+            if self.before and batch:
+                await self.before(loop._job, batch)
+            self.seen += [(loop._job.step_name, item.bucket, item.slot.key) for item in batch]
+            return await process(loop, batch)
+
+        monkeypatch.setattr(ItemLoop, "_process_batch", record)
+
+    def list_keys(self, step):
+        return [key for name, _, key in self.seen if name == step]
+
+
+async def stop_at(new, batches, key, how, **arguments):
+    """Ends a restore on one node before it writes this key."""
+    new.peers.unreachable, reached = set(new.peers.servers), asyncio.Event()
+
+    async def stop(job, batch):
+        if batch[-1].slot.key >= key:
+            await job.report(flush=True)
+            reached.set()
+            if how == "fail":
+                raise Conflict("test.ended", "the job ends here")
+            await asyncio.Event().wait()
+
+    batches.before = stop
+    job = await new.start(**arguments)
+    await until(reached.is_set)
+    if how == "cancel":
+        await new.parts.jobs.ask(job, JobWish.CANCEL, deadline=soon())
+    assert (await new.node.ended(job)).state is not JobState.DONE
+    batches.before, batches.seen, new.peers.unreachable = None, [], set()

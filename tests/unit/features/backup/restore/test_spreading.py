@@ -14,12 +14,11 @@ from dwd.features.backup.pace import Pace
 from dwd.features.backup.restore import attempts, slice_server, spread
 from dwd.features.backup.restore.core.order import NameRange
 from dwd.features.backup.restore.history import read_restore_record
-from dwd.features.backup.restore.item_loop import ItemLoop
 from dwd.features.backup.restore.peers import SliceOrder
 from dwd.features.backup.restore.planner import OBJECTS, PROVE
 from dwd.features.backup.restore.progress import status_lines
 from dwd.features.backup.restore.slice_job import DelegatedJob
-from dwd.meta.core.control.job_rows import JobState, JobWish
+from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import LeaseLost
 from dwd.objects.bodies import GivenBody
@@ -28,7 +27,7 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.restore_site import OWNER
 from tests.support.fakes.waiting import until
 from tests.support.features.backup import keep_versions
-from tests.support.features.spread_restores import open_spread_site
+from tests.support.features.spread_restores import Batches, open_spread_site, stop_at
 
 pytestmark = pytest.mark.slow
 
@@ -49,24 +48,6 @@ async def new(tmp_path, site, monkeypatch):
     await site.back_up()
     async with open_spread_site(tmp_path / "new", site, monkeypatch) as made:
         yield made
-
-
-class Batches:
-    """Records the batches of all nodes as (step, bucket, key). `before` is awaited with the job and the batch."""
-
-    def __init__(self, monkeypatch):
-        self.seen, self.before, process = [], None, ItemLoop._process_batch
-
-        async def record(loop, batch):
-            if self.before and batch:
-                await self.before(loop._job, batch)
-            self.seen += [(loop._job.step_name, item.bucket, item.slot.key) for item in batch]
-            return await process(loop, batch)
-
-        monkeypatch.setattr(ItemLoop, "_process_batch", record)
-
-    def list_keys(self, step):
-        return [key for name, _, key in self.seen if name == step]
 
 
 @pytest.fixture
@@ -157,27 +138,6 @@ async def test_next_runner_continues_from_the_cursor(site, new, batches, step):
     await check_complete(site, new, await new.start())
     assert not stops
     assert len(batches.list_keys(step)) == VERSIONS
-
-
-async def stop_at(new, batches, key, how, **arguments):
-    """Ends a restore on one node before it writes this key."""
-    new.peers.unreachable, reached = set(new.peers.servers), asyncio.Event()
-
-    async def stop(job, batch):
-        if batch[-1].slot.key >= key:
-            await job.report(flush=True)
-            reached.set()
-            if how == "fail":
-                raise Conflict("test.ended", "the job ends here")
-            await asyncio.Event().wait()
-
-    batches.before = stop
-    job = await new.start(**arguments)
-    await until(reached.is_set)
-    if how == "cancel":
-        await new.parts.jobs.ask(job, JobWish.CANCEL, deadline=soon())
-    assert (await new.node.ended(job)).state is not JobState.DONE
-    batches.before, batches.seen, new.peers.unreachable = None, [], set()
 
 
 @pytest.mark.parametrize("how", ["fail", "cancel"])

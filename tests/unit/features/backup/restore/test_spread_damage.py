@@ -1,0 +1,89 @@
+"""What other nodes find missing reaches a restore's counts and its list exactly once, also after a resume."""
+
+from __future__ import annotations
+
+import hashlib
+import shutil
+from itertools import cycle
+
+import pytest
+from tests.unit.features.backup.restore.test_damaged_repository import (
+    INLINE,
+    SMALL,
+    attach_copy,
+    back_up,
+    restore_with_loss,
+)
+
+from dwd.base.errors import Unavailable
+from dwd.features.backup.restore.planner import OBJECTS, PROVE
+from dwd.features.backup.restore.slice_job import DelegatedJob
+from tests.support.fakes.waiting import until
+from tests.support.features.spread_restores import Batches, open_spread_site, stop_at
+
+pytestmark = pytest.mark.slow
+
+BODIES = {f"k{n:02}": hashlib.shake_128(bytes([n])).digest((INLINE, SMALL)[n % 2]) for n in range(40)}
+LOST = list(BODIES)[::3]
+
+
+@pytest.fixture
+async def new(tmp_path, site, monkeypatch):
+    """The packs of every third object are deleted. The directory `good` has a whole copy."""
+    vault = tmp_path / "vault"
+    packs = await back_up(site, vault, "packs/*", {key: BODIES[key] for key in LOST})
+    await back_up(site, vault, "packs/*", {key: body for key, body in BODIES.items() if key not in LOST})
+    shutil.copytree(vault, tmp_path / "good")
+    for pack in packs:
+        pack.unlink()
+    async with open_spread_site(tmp_path / "new", site, monkeypatch) as made:
+        yield made
+
+
+@pytest.fixture
+def batches(monkeypatch):
+    return Batches(monkeypatch)
+
+
+async def check_loss(new):
+    _, proof, entries = await restore_with_loss(new)
+    assert [entry.key for entry in entries] == LOST
+    assert (proof.proven, proof.missing, proof.spared, proof.kept) == (len(BODIES) - len(LOST), len(LOST), 0, 0)
+    assert {key: await new.get(key) for key in BODIES} == BODIES | dict.fromkeys(LOST)
+
+
+async def test_other_nodes_report_what_they_find_missing(new, batches):
+    async def wait_for_the_others(job, batch):
+        if not isinstance(job, DelegatedJob):
+            await until(lambda: all(new.peers.finished[node, job.step_name] for node in new.peers.servers))
+
+    batches.before = wait_for_the_others
+    await check_loss(new)
+    assert len(batches.list_keys(OBJECTS)) == len(batches.list_keys(PROVE)) == len(BODIES)
+
+
+@pytest.mark.parametrize("seed", range(3))
+async def test_missing_version_counts_once_when_nodes_and_the_runner_fail(new, batches, seed):
+    draws, failures = cycle(hashlib.shake_128(bytes([seed])).digest(999)), []
+
+    async def fail(*_):
+        if len(failures) < 25 and next(draws) < 50:
+            failures.append(1)
+            raise Unavailable("rpc.unavailable", "the node is down")
+
+    batches.before = new.peers.after_call = fail
+    await check_loss(new)
+    assert len(failures) > 3
+
+
+@pytest.mark.parametrize("how", ["fail", "cancel"])
+async def test_second_attempt_counts_what_the_first_found_missing(new, batches, how):
+    await stop_at(new, batches, "k30", how)
+    await check_loss(new)
+
+
+async def test_second_attempt_takes_from_a_new_copy_what_the_first_found_missing(new, batches, tmp_path):
+    await stop_at(new, batches, "k30", "cancel")
+    await attach_copy(new, tmp_path / "good")
+    assert (await new.restore()).proven == len(BODIES)
+    assert {key: await new.get(key) for key in BODIES} == BODIES
