@@ -87,6 +87,8 @@ def test_sample_passes_as_a_sample_until_the_repository_is_damaged(make_cluster:
     cluster.dwctl("backup", "run", "all").good()
     found = report(cluster, start(cluster, "full-restore", "--sample", "10%"))
     assert (found["sample"]["size"], found["rto"]["projected"]) == ("10%", True)
+    assert found["whole_store"]["seconds"] > 0
+    assert "of this cluster on 1 node" in found["whole_store"]["basis"]
     assert "canary" in found["rpo"]["basis"]
     assert found["sample"]["seed"] in cluster.dwctl("drill", "list").good().json["scenarios"][0]["runs"][0]["sample"]
     shutil.rmtree(vault / "packs")
