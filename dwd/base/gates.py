@@ -35,6 +35,7 @@ PENDING_CHANGES = _gate(22, "Shards list the changes that another region lacks."
 RETURNS = _gate(22, "A region that was out of service takes clients only once it has caught up.")
 READINESS_TRIALS = _gate(22, "The budget of requests for readiness trials can be set.")
 RUNBOOK_CHECKS = _gate(22, "Stored runbooks are dry-run on a schedule.")
+VERIFY_BUDGET = _gate(22, "How much content the daily verification of backups reads can be set.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 RESTORE_PACING = _gate(22, "A restore can have a bandwidth limit and take named buckets first, and records its speed.")
 

@@ -75,7 +75,7 @@ SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
 }
 """The settings that protect data, each with a test of whether a change weakens it."""
 OPERATING_SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
-    **dict.fromkeys(("audit.objects", "objects.default_encryption", "security.monitor"), gt),
+    **dict.fromkeys(("audit.objects", "backup.verify_budget", "objects.default_encryption", "security.monitor"), gt),
     **dict.fromkeys(("heal.deadline", "heal.exposure_minutes", "scrub.period"), lt),
     **dict.fromkeys(("security.mass_delete.limit", "security.ransomware.limit"), lt),
     **dict.fromkeys(("heal.pace", "scrub.yearly_budget"), lambda before, after: (after or inf) < (before or inf)),

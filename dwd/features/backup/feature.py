@@ -6,6 +6,7 @@ from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ, Ac
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.features.backup.usage import has_restores, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.net.middleware.request import Effect
@@ -17,6 +18,7 @@ _JOBS = "dwd.features.backup.wiring:job_kinds"
 FEATURE = Feature(
     name="backup",
     needs=("alerting",),
+    settings=(VERIFY_BUDGET,),
     start="dwd.features.backup.startup:start",
     services=(
         Service(

@@ -119,6 +119,10 @@ class VerifyResult:
     findings: tuple[str, ...] = ()
     sample: str = ""
     """How much of the backup was restored, if only a sample was."""
+    read_through: str = ""
+    """The last file whose content was read within the budget. The next verification continues after it."""
+    damaged_files: tuple[str, ...] = ()
+    """The files in which that reading found damage. The next verification reads them again."""
 
 
 def repos(dr: DrContext) -> Records[Repo]:

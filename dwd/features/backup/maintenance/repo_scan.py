@@ -36,6 +36,7 @@ from dwd.features.backup.repository.inventory import (
     list_archive_entries,
 )
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
+from dwd.features.backup.repository.sizes import SizeCheck
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.tree_files import HIDES_PACKS, NeededFile, TreeFiles
@@ -223,6 +224,14 @@ class RepoScan:
             error = make_unlisted_error(file.path) if await target.exists(file.path) else make_missing_error(file.path)
             self._record_finding(error, await self.describe_damage(file, error))
 
+    async def compare_sizes(self) -> None:
+        """Records each needed file that has the wrong size. Call it after `list_and_record_missing`."""
+        sizes = SizeCheck(self._repository, self._trees, reads_rows=True, tick=self._tick)
+        async for batch in batches(self.iter_needed_files()):
+            files = {file.path: file for file in batch if not _is_read_by_scan(file.path)}
+            for error in await sizes.find_damage({path: file.size for path, file in files.items()}):
+                self._record_finding(error, await self.describe_damage(files[str(error.fields["file"])], error))
+
     async def describe_damage(self, file: ScannedFile, error: DwError) -> str:
         """Returns the error's message together with the backups and objects that need the file."""
         objects = await self._trees.describe_objects(file.path) if len(self.findings) < OBJECTS_NAMED_MAX else ""
@@ -244,6 +253,11 @@ class RepoScan:
     async def is_needed(self, path: str) -> bool:
         """Returns whether a backup or an archive needs the file, whether it exists or not."""
         return bool(await self._execute_sql("SELECT 1 FROM files WHERE path = ? AND first NOT NULL", [(path,)]))
+
+    async def find_needed_files(self, paths: Iterable[str]) -> list[ScannedFile]:
+        """Returns those of the files that are needed and exist."""
+        statement = "SELECT * FROM files WHERE path = ? AND first NOT NULL AND size NOT NULL"
+        return [_build_scanned_file(*row) for row in await self._execute_sql(statement, [(path,) for path in paths])]
 
     def iter_needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
@@ -386,8 +400,8 @@ class RepoScan:
         statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"
         while rows := await self._execute_sql(statement, [(after, BATCH)]):
             after = rows[-1][0]
-            for path, first, last, size in rows:
-                yield ScannedFile(path=path, size=size or 0, users=_describe_users(first or "", last or ""))
+            for row in rows:
+                yield _build_scanned_file(*row)
 
     async def _execute_sql(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
         await self._tick()
@@ -405,6 +419,14 @@ class RepoScan:
         self.blind |= bool(error.fields.get(HIDES_PACKS))
         if len(self.findings) < FINDINGS_MAX:
             self.findings.setdefault(str(error.fields.get("file", "")), line or error.message)
+
+
+def _build_scanned_file(path: str, first: str | None, last: str | None, size: int | None) -> ScannedFile:
+    return ScannedFile(path=path, size=size or 0, users=_describe_users(first or "", last or ""))
+
+
+def _is_read_by_scan(path: str) -> bool:
+    return path.startswith(("manifests/", "stubs/", "trees/")) or isinstance(parse_archive_path(path), Segment)
 
 
 def _describe_users(first: str, last: str) -> str:

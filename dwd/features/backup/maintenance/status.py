@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.units import format_time
 from dwd.features.backup.catalogue.entries import (
     PRUNE_KIND,
     Depth,
@@ -51,7 +52,14 @@ class MaintenanceStatus:
         if self.work == PRUNE:
             what, verb = f"the prune of {self.repo}", f"prune {self.repo}"
         if self.verdict is not None and self.failed:
-            return f"{what} {self.verdict.outcome}: {next(iter(self.verdict.findings), self.verdict.summary)}"
+            finding = next(iter(self.verdict.findings), self.verdict.summary)
+            alarm = f"{what} {self.verdict.outcome}: {finding} (at {format_time(self.verdict.ended_unix_ms)})"
+            if self.verdict.findings and self.work in {Depth.CATALOGUE, Depth.CONTENT}:
+                alarm += (
+                    "; recover the files from a copy, or take a new backup with `dwctl backup run` and remove the "
+                    f"damaged ones with `dwctl backup prune {self.repo} --forget BACKUP`"
+                )
+            return f"{alarm}; to clear this alarm, run `dwctl backup {verb}`"
         return f"{what} is overdue: run `dwctl backup {verb}`" if self.overdue else ""
 
 

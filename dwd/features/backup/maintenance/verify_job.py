@@ -1,7 +1,10 @@
 """The job backup.verify, which checks that a repository has every file that its backups need.
 
-With the argument `depth` set to `content`, the job also reads and verifies every byte. It marks each damaged file as
-unusable. The next backup then stores that file's data again, instead of referencing the file.
+It compares the size of every file, and reads as much content as `backup.verify_budget` allows. Each job continues where
+the last one stopped, and starts again at the first file after the last.
+
+With the argument `depth` set to `content`, the job reads and verifies every byte. At either depth, it marks each
+damaged file as unusable. The next backup then stores that file's data again, instead of referencing the file.
 
 In a directory, the job clears the mark of a file that is intact again. On S3 the mark stays until the file is pruned,
 because a deletion that arrives late would remove a later mark.
@@ -9,7 +12,7 @@ because a deletion that arrives late would remove a later mark.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
@@ -28,7 +31,7 @@ from dwd.base.errors import (
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
-from dwd.base.units import counted, format_bytes
+from dwd.base.units import counted, floor_percent, format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import (
     Depth,
@@ -40,13 +43,14 @@ from dwd.features.backup.catalogue.entries import (
 from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
-from dwd.features.backup.maintenance.repo_scan import RepoScan, find_incomplete_backups
+from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, find_incomplete_backups
 from dwd.features.backup.repository.core.damage import MISSING
 from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.targets.port import OverwritingTarget
+from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -56,6 +60,8 @@ NAMED_MAX = 30
 """The most findings that a result lists. The log has all of them."""
 LINE_CHARACTERS_MAX = 300
 TIMEOUTS = {"catalogue": "12h", "content": "30d"}
+_UNWRITABLE = (NoSpace, PermissionDenied, StorageFailed)
+"""The errors of a target that is not writable. The verdict stands in spite of them."""
 
 
 @frozen
@@ -68,6 +74,8 @@ class Cursor:
     damaged: int = 0
     findings: tuple[str, ...] = ()
     trouble: str = ""
+    damaged_files: tuple[str, ...] = ()
+    """The first NAMED_MAX files in which reading found damage."""
 
 
 class BackupVerifyKind:
@@ -121,10 +129,15 @@ class _Verification:
         self._due_unix_ms = self._cursor.started_unix_ms + _timeout_seconds(job.arguments) * 1000
         self._listed: list[str] = []
         self._damaged_file = ""
+        self._read_through = ""
+        self._suspects: tuple[str, ...] = ()
+        """The files that earlier samples found damaged, and that have not been found intact since."""
 
     async def verify(self) -> VerifyResult:
         """Runs the verification and returns its result. Retryable errors are raised until the timeout expires."""
         await self._save_cursor(self._cursor)
+        if last := await verification_records(self._dr, self._repo).find(_get_depth(self._job.arguments)):
+            self._read_through, self._suspects = last.value.read_through, last.value.damaged_files
         outcome = Outcome.SUCCESSFUL
         try:
             async with offer_earlier_repo(self._dr, self._repo):
@@ -147,10 +160,16 @@ class _Verification:
             ended_unix_ms=self._dr.clock.unix_ms(),
             summary=summary,
             findings=(*self._listed, *self._cursor.findings)[:NAMED_MAX],
+            read_through="" if self._is_deep else self._cursor.after or self._read_through,
+            damaged_files=() if self._is_deep else tuple(sorted({*self._suspects, *self._cursor.damaged_files})),
         )
 
+    @property
+    def _is_deep(self) -> bool:
+        return _get_depth(self._job.arguments) == Depth.CONTENT
+
     async def _check(self) -> str:
-        dr, deep = self._dr, _get_depth(self._job.arguments) == Depth.CONTENT
+        dr, deep = self._dr, self._is_deep
         await self._heartbeat_or_time_out()
         await repo_lock.acquire_shared(dr, self._repo, self._job)
         repository = await open_named_repo(dr, self._repo)
@@ -159,21 +178,25 @@ class _Verification:
             await read_manifest_digests(dr, self._repo), await repo_lock.read_archive_stamps(dr, self._repo)
         )
         if not deep:
-            await scan.recheck_damaged_files()
+            await scan.compare_sizes()
+            await self._recheck_known_damage(scan)
         self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
         self._damaged_file = next(reversed(scan.findings), "")
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
-        if repository.config.format > 1 and await self._is_owned(repository):
+        if await self._is_owned(repository):
             await self._help_later_backups(repository, scan, deep=deep)
         (files, size), (spare, spare_size) = await scan.count_files(needed=True), await scan.count_files(needed=False)
+        summary = f"{counted(len(chain.manifests), 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
         if deep:
             await self._job.report(total=size)
-            await self._verify_contents(repository, scan)
-        summary = (
-            f"{counted(len(chain.manifests), 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
-            + ", all read" * deep
-        )
+            await self._verify_contents(repository, scan, scan.iter_needed_files(self._cursor.after))
+            summary += ", all read"
+        else:
+            budget = VERIFY_BUDGET.effective_value(dr.meta.view.topology())
+            await self._job.report(total=min(size, budget))
+            await self._verify_contents(repository, scan, self._iter_sample(scan, budget))
+            summary += f", all sizes compared, {_describe_share(self._cursor.read_bytes, size)}"
         if scan.findings and not await repository.target.exists(RESERVE):
             gone = [
                 parse_path_number(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING
@@ -187,18 +210,51 @@ class _Verification:
         return not repo.read_only and repository.config.owner == self._dr.cluster
 
     async def _help_later_backups(self, repository: Repository, scan: RepoScan, *, deep: bool) -> None:
-        """Marks the missing files, so that no writer reuses them, and repairs the index."""
-        with suppress(NoSpace, PermissionDenied, StorageFailed):  # the verdict stands on a target that is not writable
+        """Marks the missing and damaged files, so that no writer reuses them, and repairs the index."""
+        with suppress(*_UNWRITABLE):
             for path in () if scan.blind else scan.findings:
                 await repository.mark_unusable(path)
-            if deep and not self._cursor.after:
+            if deep and not self._cursor.after and repository.config.format > 1:
                 await IndexFiles(repository, repairs=True, tick=self._heartbeat_or_time_out).rebuild()
 
-    async def _verify_contents(self, repository: Repository, scan: RepoScan) -> None:
+    async def _recheck_known_damage(self, scan: RepoScan) -> None:
+        """Reads the files that were found damaged before. A target that is not writable has no marks for them."""
+        await scan.recheck_damaged_files()
+        files = await scan.find_needed_files(path for path in self._suspects if path not in scan.findings)
+        for file in files:
+            await scan.check(file)
+        intact = {file.path for file in files} - scan.findings.keys()
+        # While there is other damage, it may hide that a file is needed.
+        self._suspects = tuple(path for path in self._suspects if path not in intact and scan.findings)
+        cursor = self._cursor
+        new = [
+            pair for pair in zip(cursor.damaged_files, cursor.findings, strict=False) if pair[0] not in scan.findings
+        ]
+        if repeated := len(cursor.damaged_files) - len(new):  # an earlier attempt of this job has marked them
+            paths, findings = tuple(path for path, _ in new), tuple(finding for _, finding in new)
+            self._cursor = replace(cursor, damaged=cursor.damaged - repeated, damaged_files=paths, findings=findings)
+
+    async def _iter_sample(self, scan: RepoScan, budget: int) -> AsyncIterator[ScannedFile]:
+        """Yields the next files in turn, until the budget is used up or every file has had its turn.
+
+        It also stops once NAMED_MAX files are damaged, because no more could be remembered.
+        """
+        start, position = self._read_through, self._cursor.after
+        has_wrapped = "" < position <= start
+        for after, last in ((position, start),) if has_wrapped else ((position or start, None), ("", start)):
+            async for file in scan.iter_needed_files(after):
+                if last is not None and file.path > last:
+                    return
+                cursor = self._cursor
+                if cursor.read_bytes >= budget or len(self._suspects) + len(cursor.damaged_files) >= NAMED_MAX:
+                    return
+                yield file
+
+    async def _verify_contents(self, repository: Repository, scan: RepoScan, files: AsyncIterator[ScannedFile]) -> None:
         owned = await self._is_owned(repository)
         may_clear = owned and not isinstance(repository.target, OverwritingTarget)
         clearable = {file.path async for file in scan.iter_unusable_files() if may_clear}
-        async for file in scan.iter_needed_files(self._cursor.after):
+        async for file in files:
             await self._heartbeat_or_time_out()
             cursor = self._cursor
             try:
@@ -209,12 +265,15 @@ class _Verification:
                     finding = await scan.describe_damage(file, error)
                     _log.warning("repository is damaged", repo=self._repo, finding=finding)
                     findings = (*cursor.findings, finding[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
-                    cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
+                    paths = (*cursor.damaged_files, file.path)[:NAMED_MAX]
+                    cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings, damaged_files=paths)
                 if owned:
-                    await repository.mark_unusable(file.path)
+                    with suppress(*_UNWRITABLE):
+                        await repository.mark_unusable(file.path)
             else:
                 if file.path in clearable:
-                    await repository.target.delete(CONDEMNED + file.path)
+                    with suppress(*_UNWRITABLE):
+                        await repository.target.delete(CONDEMNED + file.path)
             await self._save_cursor(
                 replace(cursor, after=file.path, read_bytes=cursor.read_bytes + file.size, trouble="")
             )
@@ -229,6 +288,12 @@ class _Verification:
             cursor = self._cursor
             where = f"after {cursor.after}" if cursor.after else "in the catalog"
             raise DeadlineExceeded("backup.timed_out", f"timed out {where}; {cursor.trouble}".removesuffix("; "))
+
+
+def _describe_share(read_bytes: int, total_bytes: int) -> str:
+    if read_bytes >= total_bytes:
+        return "all read"
+    return f"{floor_percent(read_bytes / total_bytes, 2):g}% of the content read ({format_bytes(read_bytes)})"
 
 
 def _get_depth(arguments: Mapping[str, str]) -> str:

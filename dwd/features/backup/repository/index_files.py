@@ -18,7 +18,7 @@ import asyncio
 import re
 import struct
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from typing import Any, LiteralString
 
@@ -40,6 +40,8 @@ LISTING_SECONDS = 60.0
 FILES_A_SECOND = 100
 """A node lists the index again only after a second for this many files, because a scan opens many writers."""
 PACKS_AT_ONCE = 256
+PACK_HEADER_BYTES, ENTRY_BYTES = 42, 24
+"""The size of a pack without blobs, and what each blob adds to its table beside its name."""
 _COMPLETE = INDEX + "complete-"
 _FILE = re.compile(INDEX + r"[0-9a-f]{16}-[0-9a-f]{16}-[0-9a-f]{40}")
 _PACK = re.compile(r"packs/[0-9a-f]{40}")
@@ -95,6 +97,14 @@ class IndexFiles:
         entries = sorted((place.blob, place.pack, place.offset, place.length) for place in places)
         for start in range(0, len(entries), ENTRIES_MAX):
             await self._repository.index.note_file(await self._write(entries[start : start + ENTRIES_MAX]), ())
+
+    async def iter_entries(self) -> AsyncIterator[list[IndexEntry]]:
+        """Yields the entries of each intact index file."""
+        for path in (await _list_index(self._repository))[0]:
+            if self._tick:
+                await self._tick()
+            with suppress(Corrupt, VersionRefused):
+                yield await self._read(path)
 
     async def tidy(self, *, pruned_share: float) -> None:
         """Merges the index files if many were added, or if this share of the packs has just been deleted."""

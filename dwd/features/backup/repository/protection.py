@@ -1,18 +1,21 @@
 """Checks that the files of a new backup in format 2 are intact, and applies object lock to them.
 
 Both are done for all files only where that is cheap, or for a full backup. An incremental backup of a large tree relies
-on a listing that shows no file to be gone since its predecessor, and on locks that last somewhat longer than needed.
+on a listing that shows no file to be gone or resized since its predecessor, and on locks that last longer than needed.
 """
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import AsyncIterator
 from dataclasses import replace
 
+from dwd.base.errors import Corrupt
 from dwd.base.units import DAY_MS
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error, make_missing_error
-from dwd.features.backup.repository.core.nodes import BODIES, Root
+from dwd.features.backup.repository.core.nodes import BODIES, RUN, Root
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
+from dwd.features.backup.repository.sizes import SizeCheck
 from dwd.features.backup.repository.tree_files import BATCH, TreeFiles
 from dwd.features.backup.repository.tree_reader import load_node
 from dwd.runtime.concurrency import for_each_concurrent
@@ -24,7 +27,7 @@ _LISTED_FOLDERS = ("pages/", "packs/")
 
 
 async def check_files(repository: Repository, root: Root) -> Root:
-    """Raises Corrupt if a file of a draft is missing or marked as damaged.
+    """Raises Corrupt if a file of a draft is missing, has the wrong size, or is marked as damaged.
 
     Returns the root with digests of the marks and of the listing. While those still match, the next backup checks only
     the files that it adds.
@@ -65,9 +68,9 @@ async def _compare_listing(repository: Repository, root: Root, files: TreeFiles)
     earlier, current, newest_unix_ms, batch = hashlib.sha256(), hashlib.sha256(), 0, []
     for folder in _LISTED_FOLDERS:
         async for file in repository.target.files(folder):
-            current.update(name := file.path.encode(errors="replace") + b"\0")
+            current.update(entry := f"{file.path}\0{file.size}\0".encode(errors="replace"))
             if file.modified_unix_ms <= root.listed_unix_ms:
-                earlier.update(name)
+                earlier.update(entry)
             newest_unix_ms = max(newest_unix_ms, file.modified_unix_ms)
             batch.append(file)
             if len(batch) == BATCH:
@@ -124,19 +127,34 @@ async def lock_files(repository: Repository, root: Root, until_unix_ms: int) -> 
 
 
 async def _check_present(repository: Repository, files: TreeFiles) -> None:
-    """Marks every missing file, so that the next attempt reuses none of them, and raises the error for one."""
-    missing = ""
+    """Marks every lost file, so that the next attempt reuses none of them, and raises the error for one."""
+    first = None
+    async for error in find_lost_files(repository, files):
+        await repository.mark_unusable(str(error.fields["file"]))  # other nodes may have cached that it exists
+        first = first or error
+    if first:
+        raise add_affected_objects(first, await files.describe_objects(str(first.fields["file"])))
+
+
+async def find_lost_files(repository: Repository, files: TreeFiles) -> AsyncIterator[Corrupt]:
+    """Yields an error for each file of one tree that is missing, or that a listing showed with the wrong size.
+
+    Files whose user is 0 are skipped.
+    """
+    sizes, missing = SizeCheck(repository, files), list[str]()
 
     async def check(path: str) -> None:
-        nonlocal missing
         if not await repository.target.exists(path):
-            await repository.mark_unusable(path)  # other nodes may have cached that it exists
-            missing = missing or path
+            missing.append(path)
 
     async for batch in files.iter_batches():
-        unseen = [
-            file.path for file in batch if file.first and file.size is None and not file.path.startswith("trees/")
-        ]
-        await for_each_concurrent(unseen, check, at_once=CALLS_AT_ONCE)
-    if missing:
-        raise add_affected_objects(make_missing_error(missing), await files.describe_objects(missing))
+        own = [file for file in batch if file.first and not file.path.startswith("trees/")]
+        await for_each_concurrent([file.path for file in own if file.size is None], check, at_once=CALLS_AT_ONCE)
+        listed = {
+            file.path: file.size
+            for file in own
+            if file.size is not None and (file.path.startswith("packs/") or file.path.endswith(RUN))
+        }
+        for error in (*map(make_missing_error, missing), *await sizes.find_damage(listed)):
+            yield error
+        missing.clear()

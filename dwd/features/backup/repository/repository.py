@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -86,6 +86,7 @@ IndexEntry = tuple[bytes, str, int, int]
 _SCHEMA = """
 CREATE TABLE blobs (blob BLOB, pack TEXT, start INT, length INT, PRIMARY KEY (blob, pack)) WITHOUT ROWID;
 CREATE TABLE packs (pack TEXT PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE sizes (path TEXT PRIMARY KEY, size INT) WITHOUT ROWID;
 """
 
 
@@ -445,6 +446,17 @@ class Index:
     async def note(self, places: list[BlobPlace]) -> None:
         """Adds one pack's whole table to the index."""
         await self.note_file(places[0].pack, ((place.blob, place.pack, place.offset, place.length) for place in places))
+        await self.note_sizes({places[0].pack: max(place.offset + place.length for place in places)})
+
+    async def note_sizes(self, sizes: Mapping[str, int]) -> None:
+        """Remembers the sizes that files of any kind have while they are intact."""
+        statement = "INSERT OR REPLACE INTO sizes VALUES (?, ?)"
+        await self._database.run(lambda db: db.executemany(statement, sizes.items()).fetchall())
+
+    async def find_sizes(self, paths: Collection[str]) -> dict[str, int]:
+        """Returns the remembered sizes of these files."""
+        statement = "SELECT path, size FROM sizes WHERE path = ?"
+        return await self._database.run(lambda db: dict(db.executemany(statement, [(path,) for path in paths])))
 
     async def note_file(self, path: str, entries: Iterable[IndexEntry]) -> None:
         """Adds the entries of a pack or an index file, and remembers that the file was read."""

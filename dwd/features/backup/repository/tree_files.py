@@ -14,8 +14,8 @@ from typing import Any, LiteralString, NamedTuple
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import join_first_few
-from dwd.features.backup.repository.core.nodes import BRANCH, LOG, RUN, Branch, Log, Root, Run
-from dwd.features.backup.repository.core.placed_rows import count_pack_bytes, pack_id_of, pack_path
+from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, RUN, Branch, Log, Root, Run
+from dwd.features.backup.repository.core.placed_rows import count_pack_bytes, locate_bodies, pack_id_of, pack_path
 from dwd.features.backup.repository.core.rows import decode_sort_key, join_fields, split_fields
 from dwd.features.backup.repository.core.values import Tree
 from dwd.features.backup.repository.repository import Repository
@@ -129,6 +129,26 @@ class TreeFiles:
         """Records the sizes of those listed files that are in the set."""
         rows = [(file.path.encode(errors="replace").decode(), file.size) for file in listed]
         await self._execute("UPDATE files SET size = ?2 WHERE path = ?1", rows)
+
+    async def find_run_sizes(self, paths: Iterable[str]) -> dict[str, int]:
+        """Returns the sizes that these runs were written with."""
+        statement = "SELECT path, detail FROM files WHERE path = ? AND detail != x''"
+        rows = await self._execute(statement, [(path,) for path in paths])
+        return {path: from_json(Run, detail).ends[-1] for path, detail in rows}
+
+    async def find_used_bytes(self, packs: Iterable[str]) -> dict[str, int]:
+        """Returns how many bytes of these packs all runs use together."""
+        return dict(await self._execute("SELECT path, used FROM files WHERE path = ?", [(pack,) for pack in packs]))
+
+    async def iter_body_ends(self) -> AsyncIterator[dict[str, int]]:
+        """Reads the rows of the runs with bodies. For each batch, yields where its bodies end in each pack."""
+        statement, after = "SELECT path, detail FROM files WHERE path > ? AND level = ? ORDER BY 1 LIMIT 1", ""
+        while found := await self._execute(statement, [(after, _RUN)]):
+            after, run = found[0][0], from_json(Run, found[0][1])
+            with suppress(Corrupt, VersionRefused):  # whoever checks the run reports it
+                if any(pack_path(pack).endswith(BODIES) for pack in await self._reader.list_packs(run)):
+                    async for rows, _ in self._reader.merge_runs([run], b"", run.last):
+                        yield dict(sorted((body.pack, body.offset + body.length) for body in locate_bodies(rows)))
 
     async def list_sparse_packs(self, dead_bytes_min: int, limit: int) -> list[NeededFile]:
         """Returns the listed packs that are less than half used, the emptiest first."""

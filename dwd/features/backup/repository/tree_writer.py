@@ -132,6 +132,7 @@ class TreeWriter:
 
     async def _put(self, path: str, stored: bytes) -> None:
         written = await self.repository.store_sealed(path, stored)
+        await self.repository.index.note_sizes({path: len(stored)})
         self.written_bytes += written
 
 

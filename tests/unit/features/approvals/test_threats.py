@@ -102,6 +102,7 @@ async def assess_settings(stored: dict[str, str], edits: dict[str, str]):
         ("survival.goal", "node", "device"),
         ("security.monitor", "on", "off"),
         ("security.ransomware.answer", "auto", "note"),
+        ("backup.verify_budget", "1GiB", "0"),
         ("scrub.period", "7", "365"),
         ("scrub.yearly_budget", "unlimited", "1TiB"),
         ("heal.pace", "auto", "64KiB"),

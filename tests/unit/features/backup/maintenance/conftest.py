@@ -47,7 +47,12 @@ class Keep:
     async def call(self, method: str, name: str = "r", **fields: Any) -> Any:
         parts = self.parts
         context: Any = FakeContext(
-            components={dr_context: parts}, meta=parts.meta, node=parts.node, cluster=parts.cluster
+            components={dr_context: parts},
+            meta=parts.meta,
+            node=parts.node,
+            cluster=parts.cluster,
+            remotes=parts.remotes,
+            deadline=parts.deadline,
         )
         request = getattr(pb, f"{method}Request")(name=name, **fields)
         return await getattr(repositories.RepositoriesServicer(context), method)(request, None)
