@@ -19,6 +19,8 @@ from dwd.base.frozen import frozen
 from dwd.base.quantities import normalize_duration, parse_duration
 from dwd.base.units import counted, format_duration, join_first_few
 
+INSPECTION_SECONDS = 60.0
+
 
 @frozen
 class Seen:
@@ -148,6 +150,11 @@ def _check_replication_lag(client: Client, limit: str) -> Seen:
 def _check_backup_rpo(client: Client, name: str, limit: str) -> Seen:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     (policy,) = client.ask(client.backups.ListBackupPolicies, request).policies
+    if policy.HasField("rpo_seconds") and policy.rpo_seconds < parse_duration(limit):
+        request.inspect = True  # only now, because S3 servers bill the listings
+        (policy,) = client.ask(client.backups.ListBackupPolicies, request, seconds=INSPECTION_SECONDS).policies
+    if policy.target_damage:
+        return Seen(holds=False, found=policy.target_damage)
     if not policy.HasField("rpo_seconds"):
         return Seen(holds=False, found="no backup exists yet")
     return Seen(holds=policy.rpo_seconds < parse_duration(limit), found=format_duration(policy.rpo_seconds))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import field
+from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -10,6 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
+from dwd.features.backup.inspections import Inspection, Inspections
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.client import MetaClient
 from dwd.meta.jobs.store import JobStore
@@ -17,6 +20,7 @@ from dwd.meta.records import Records
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.context import Context
 from dwd.objects.transfer.remotes import Remotes
+from dwd.runtime import lazy
 
 V = TypeVar("V")
 
@@ -39,6 +43,7 @@ class DrContext:
     local: frozenset[str] = frozenset()
     """The names of the settings that apply only to this cluster."""
     jobs: JobStore
+    inspections: Inspections = field(default_factory=Inspections, compare=False)
 
     @property
     def meta(self) -> MetaClient:
@@ -71,4 +76,11 @@ def dr_context(context: FeatureContext) -> DrContext:
         scratch=context.paths.scratch,
         own_directories=(context.paths.data, context.paths.identity, *context.device_paths),
         jobs=context.jobs,
+        inspections=Inspections(ask_node=partial(_ask_node, context)),
     )
+
+
+async def _ask_node(context: FeatureContext, node: NodeId, policy: str) -> Inspection | None:
+    ask_node = await lazy.load("dwd.features.backup.api.inspections:ask_node")
+    inspection: Inspection | None = await ask_node(context, node, policy)
+    return inspection

@@ -1,6 +1,7 @@
 """Implements the `dwctl doctor` checks for backups.
 
-They report objects that no backup policy covers, backups that are late or costly, and a metadata copy that lags.
+They report objects that no backup policy covers, backups that are late, lost or costly, and a metadata copy
+that lags.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from dwd.meta.copy_status import LOSS_SECONDS_MAX, CopyStatus
 
 SOURCE = "backups"
 COPY_SOURCE = "metadata_copy"
+INSPECT_SECONDS = 3.0
 
 
 @frozen
@@ -34,6 +36,7 @@ class Backup:
     rpo_seconds: int = 0
     interval_seconds: int = 0
     monthly_requests: int = 0
+    target_damage: str = ""
 
 
 async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
@@ -46,8 +49,9 @@ async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
             rpo_seconds=policy.settings.rpo_objective_seconds,
             interval_seconds=policy.archive_every_seconds,
             monthly_requests=policy.monthly_requests,
+            target_damage=policy.target_damage,
         )
-        for policy in await describe_policies(dr_context(context))
+        for policy in await describe_policies(dr_context(context), inspect_seconds=INSPECT_SECONDS)
     )
 
 
@@ -71,6 +75,18 @@ def no_backup(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "backup-lost",
+    "A backup's target lacks files that were written to it",
+    "A restore of the latest state would fail or be incomplete.",
+    SOURCE,
+)
+def backup_lost(facts: Facts) -> Iterator[DoctorFinding]:
+    for backup in facts.of_features.get(SOURCE, ()):
+        if backup.target_damage:
+            yield critical(f"policy {backup.name}", backup.target_damage, f"dwctl backup status {backup.name}")
+
+
+@check(
     "backup-late",
     "A backup policy is falling behind",
     "A restore would lose more data than the policy allows.",
@@ -80,7 +96,8 @@ def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
     for backup in facts.of_features.get(SOURCE, ()):
         subject = f"policy {backup.name}"
         for alarm in backup.alarms:
-            yield warning(subject, alarm.removeprefix(f"{subject}: "), f"dwctl backup policy show {backup.name}")
+            if (evidence := alarm.removeprefix(f"{subject}: ")) != backup.target_damage:
+                yield warning(subject, evidence, f"dwctl backup policy show {backup.name}")
         if not backup.automatic:
             yield advice(
                 subject,
@@ -132,7 +149,7 @@ def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 CHECKS = FeatureChecks(
-    checks=(no_backup, backup_late, backup_requests, kept_versions.kept_versions, check_metadata_copy),
+    checks=(no_backup, backup_lost, backup_late, backup_requests, kept_versions.kept_versions, check_metadata_copy),
     after="survival-goal",
     sources={
         SOURCE: _gather_policies,

@@ -31,9 +31,13 @@ FEATURE = Feature(
                 "RemoveBackupPolicy": ADMIN,
                 "FlushBackupPolicy": Access(roles=CONTENTS),
                 "GetFreeSpace": NODES_ONLY,
+                "InspectBackup": NODES_ONLY,
                 "ScanForBackup": NODES_ONLY,
             },
-            builds=dict.fromkeys(("GetFreeSpace", "ScanForBackup"), "dwd.features.backup.api.peers:PeerServicer"),
+            builds={
+                **dict.fromkeys(("GetFreeSpace", "ScanForBackup"), "dwd.features.backup.api.peers:PeerServicer"),
+                "InspectBackup": "dwd.features.backup.api.inspections:InspectionServicer",
+            },
         ),
         Service(
             name="Repositories",

@@ -31,7 +31,7 @@ from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpe
 from dwd.features.upgrade.ports import Switcher
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
 from dwd.meta.core.control.rows import NodeRow
-from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 SOURCE_SECONDS = 30.0
 RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
@@ -39,6 +39,7 @@ RELEASE_SECONDS = EXAMINE_SECONDS + SOURCE_SECONDS
 PREFLIGHT_SECONDS = SOURCE_SECONDS + RELEASE_SECONDS
 """The time limit for all checks together."""
 AGAIN_SECONDS = 2.0
+INSPECT_SECONDS = 15.0
 ASKED_AT_ONCE = 64
 ROUNDS = 8
 """Nodes test the new release in this many rounds, not all at once.
@@ -124,10 +125,12 @@ class Preflight:
         return [checks.check_disk_space(disks)]
 
     async def _check_backups(self) -> list[PreflightResult]:
-        statuses = [
-            await read_policy_status(self._dr, record.name, record.value) async for record in policies(self._dr).each()
-        ]
-        return [checks.check_backups({status.name: status.rpo_seconds for status in statuses})]
+        statuses = await map_concurrent(
+            [record async for record in policies(self._dr).each()],
+            lambda record: read_policy_status(self._dr, record.name, record.value, inspect_seconds=INSPECT_SECONDS),
+        )
+        lost = [f"policy {status.name}: {status.target_damage}" for status in statuses if status.target_damage]
+        return [checks.check_backups({status.name: status.rpo_seconds for status in statuses}, lost)]
 
     async def _check_error_budgets(self) -> list[PreflightResult]:
         return [checks.check_error_budget(await SloReader(self._meta, self._survey.clock).read_current_statuses())]

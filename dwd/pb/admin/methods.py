@@ -394,7 +394,7 @@ class AdminMethods(ABC):
         return self._call('attestation', 'Attestation', 'ExportEvidence', {'frameworks': frameworks, 'from_unix_ms': from_unix_ms, 'to_unix_ms': to_unix_ms}, changing=True)
 
     def flush_backup_policy(self, *, name: str | None = None) -> backups_pb2.BackupPolicyInfo:
-        'Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors: NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).'
+        'Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors: NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).'
         return self._call('backups', 'Backups', 'FlushBackupPolicy', {'name': name}, changing=True)
 
     def follow_audit(self, *, filter: audit_pb2.AuditFilter | dict[str, Any] | None = None, cursor: int | None = None) -> Iterator[audit_pb2.AuditPage]:
@@ -613,6 +613,10 @@ class AdminMethods(ABC):
         "Returns this node's state for recovery planning. Only nodes call this method, PrepareRecovery and CommitRecovery."
         return self._call('consensus', 'Consensus', 'Inspect', {}, changing=True)
 
+    def inspect_backup(self, *, policy: str | None = None) -> backups_pb2.InspectBackupReply:
+        "Inspects a policy's newest backup on its target, for a node that has not mounted the repository's directory."
+        return self._call('backups', 'Backups', 'InspectBackup', {'policy': policy}, changing=True)
+
     def invite_region(self, *, name: str | None = None, witness: bool | None = None, priority: int | None = None, minutes: int | None = None) -> regions_pb2.InviteRegionReply:
         'Creates a token that lets one cluster join the federation. Errors: InvalidArgument, AlreadyExists, NotFound (no federation).\n\nwitness: If true, the region is a witness, which votes but stores no objects.\n\nminutes: The lifetime of the token, in minutes. 0 means one hour.'
         return self._call('regions', 'Regions', 'InviteRegion', {'name': name, 'witness': witness, 'priority': priority, 'minutes': minutes}, changing=True)
@@ -677,9 +681,9 @@ class AdminMethods(ABC):
         'Lists the requests of all regions, oldest first.\n\nall: If true, also lists closed requests, and operations that did not have to wait.'
         return self._call('approvals', 'Approvals', 'ListApprovals', {'all': all}, changing=False)
 
-    def list_backup_policies(self, *, name: str | None = None) -> backups_pb2.ListBackupPoliciesReply:
-        'Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound.\n\nname: The policy to list. Empty means all.'
-        return self._call('backups', 'Backups', 'ListBackupPolicies', {'name': name}, changing=False)
+    def list_backup_policies(self, *, name: str | None = None, inspect: bool | None = None) -> backups_pb2.ListBackupPoliciesReply:
+        'Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound.\n\nname: The policy to list. Empty means all.\n\ninspect: Whether to inspect the targets now, for up to 20 seconds, instead of reporting their last periodic inspection.'
+        return self._call('backups', 'Backups', 'ListBackupPolicies', {'name': name, 'inspect': inspect}, changing=False)
 
     def list_backups(self, *, name: str | None = None, backup: str | None = None, policy: str | None = None) -> repositories_pb2.ListBackupsReply:
         'Lists the backups in a repository. Errors: NotFound.\n\nbackup: If set, lists only this backup, such as b17.\n\npolicy: If set, lists only the backups of this policy.'

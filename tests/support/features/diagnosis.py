@@ -264,6 +264,7 @@ FIRING = [
     ("no-redundancy", "warning", "needs 6", sound(buckets=(replace(SOUND.buckets[0], shortfall="needs 6 devices"),))),
     ("no-backup", "warning", "no backup policy", sound(backups=())),
     ("no-backup", "advice", "the buckets photos", sound(backups=(Backup(name="some", bucket="logs"),))),
+    ("backup-lost", "critical", "policy p: gone", sound(backups=(Backup(name="p", target_damage="gone"),))),
     ("backup-late", "warning", "policy p: it failed", sound(backups=(Backup(name="p", alarms=("it failed",)),))),
     (
         "backup-requests",

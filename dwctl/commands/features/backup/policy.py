@@ -125,7 +125,7 @@ def list_(client: Client, sink: Output) -> None:
 @app.command(epilog="Example: dwctl backup policy show nightly")
 def show(client: Client, sink: Output, name: PolicyArgument) -> None:
     """Show a policy's settings and status."""
-    for policy in _fetch_policies(client, name).policies:
+    for policy in _fetch_policies(client, name, inspect=True).policies:
         sink.print_result(
             as_document(policy), "\n".join((*_describe_policy(policy), *(f"ALARM: {text}" for text in policy.alarms)))
         )
@@ -153,10 +153,15 @@ def run(
 
 
 def flush(client: Client, sink: Output, policy: PolicyArgument) -> None:
-    """Archive a continuous policy's collected changes now, for example before a planned shutdown."""
+    """Archive a continuous policy's collected changes now, for example before a planned shutdown.
+
+    It fails unless the target then holds the newest backup and its whole archive.
+    """
     request = client.backups_pb.FlushBackupPolicyRequest(name=policy)
     info = client.change(client.backups.FlushBackupPolicy, request, seconds=ASK_SECONDS)
     sink.print_result(as_document(info), f"policy {policy} is recoverable until {_format_recovery_point(info)}")
+    if info.inspected_unix_ms:
+        sink.note(f"target inspected {format_utc(info.inspected_unix_ms)}")
 
 
 def status(
@@ -167,15 +172,18 @@ def status(
 ) -> None:
     """Show backup status and how much data a disaster would lose now.
 
-    The RPO is the age of the oldest change that is not backed up yet.
+    It inspects each policy's target. The RPO is the age of the oldest change that is not backed up yet.
     """
-    reply = _fetch_policies(client, policy)
+    reply = _fetch_policies(client, policy, inspect=True)
     rows = [
         (info.name, _format_last_backup(info), _format_next_run(info), _format_rpo(info), _format_recovery_point(info))
         for info in reply.policies
     ]
     columns = ("policy", "last backup", Column(name="next", rank=1), "rpo", "recoverable until")
     sink.table(table("policies", columns, rows), as_document(reply))
+    for info in reply.policies:
+        if info.inspected_unix_ms:
+            sink.note(f"{info.name}: target inspected {format_utc(info.inspected_unix_ms)}")
     alarms = dict.fromkeys(text for info in reply.policies for text in info.alarms)
     for text in alarms if rows else ["nothing is backed up; create a policy with `dwctl backup policy set`"]:
         sink.note(f"ALARM: {text}")
@@ -183,8 +191,8 @@ def status(
         raise typer.Exit(Exit.FAILED)
 
 
-def _fetch_policies(client: Client, name: str) -> ListBackupPoliciesReply:
-    request = client.backups_pb.ListBackupPoliciesRequest(name=name)
+def _fetch_policies(client: Client, name: str, *, inspect: bool = False) -> ListBackupPoliciesReply:
+    request = client.backups_pb.ListBackupPoliciesRequest(name=name, inspect=inspect)
     reply: ListBackupPoliciesReply = client.ask(client.backups.ListBackupPolicies, request, seconds=ASK_SECONDS)
     return reply
 
@@ -235,6 +243,8 @@ def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:
     if info.last_backup:
         yield f"  last backup {_format_last_backup(info)}"
         yield f"  recoverable until {_format_recovery_point(info)}, rpo {_format_rpo(info)}"
+        if info.inspected_unix_ms:
+            yield f"  target inspected {format_utc(info.inspected_unix_ms)}"
     else:
         yield f"Data is not protected until the first backup: dwctl backup run {info.name}"
 

@@ -9,7 +9,7 @@ import grpc
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
-from dwd.features.backup.capture.flush import flush_policy
+from dwd.features.backup.capture.flush import INSPECT_SECONDS, flush_policy, require_restorable
 from dwd.features.backup.capture.intervals import (
     CONTINUOUS_RPO_SECONDS,
     archive_interval,
@@ -29,6 +29,7 @@ from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.pb.admin.v1 import backups_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -67,14 +68,16 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         self, request: pb.ListBackupPoliciesRequest, context: Context
     ) -> pb.ListBackupPoliciesReply:
         dr = self._dr
+        seconds = INSPECT_SECONDS if request.inspect else 0
         if not request.name:
-            return pb.ListBackupPoliciesReply(policies=await describe_policies(dr))
+            return pb.ListBackupPoliciesReply(policies=await describe_policies(dr, inspect_seconds=seconds))
         policy = await require_policy(dr, request.name)
-        return pb.ListBackupPoliciesReply(policies=[await _describe_policy(dr, request.name, policy)])
+        return pb.ListBackupPoliciesReply(policies=[await _describe_policy(dr, request.name, policy, seconds)])
 
     async def FlushBackupPolicy(self, request: pb.FlushBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
         policy = await require_policy(self._dr, request.name)
         await flush_policy(self._dr, request.name, policy)
+        await require_restorable(self._dr, request.name)
         return await _describe_policy(self._dr, request.name, policy)
 
     async def RemoveBackupPolicy(
@@ -174,13 +177,17 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
     )
 
 
-async def describe_policies(dr: DrContext) -> list[pb.BackupPolicyInfo]:
-    """Returns the status of every backup policy. Raises whatever reading the control Raft group raises."""
-    return [await _describe_policy(dr, kept.name, kept.value) async for kept in policies(dr).each()]
+async def describe_policies(dr: DrContext, *, inspect_seconds: float = 0) -> list[pb.BackupPolicyInfo]:
+    """Returns the status of every backup policy, as `read_policy_status` does. Raises what that raises."""
+    records = [record async for record in policies(dr).each()]
+    return await map_concurrent(
+        records, lambda record: _describe_policy(dr, record.name, record.value, inspect_seconds)
+    )
 
 
-async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.BackupPolicyInfo:
-    status, repo = await read_policy_status(dr, name, policy), await repos(dr).find(policy.repo)
+async def _describe_policy(dr: DrContext, name: str, policy: Policy, inspect_seconds: float = 0) -> pb.BackupPolicyInfo:
+    status = await read_policy_status(dr, name, policy, inspect_seconds=inspect_seconds)
+    repo = await repos(dr).find(policy.repo)
     verifications = await read_maintenance_status(dr, repo) if repo else []
     last, job = status.track.last, status.job
     is_billed = policy.continuous and repo is not None and not repo.value.location.startswith("/")
@@ -197,5 +204,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
         held_bytes=status.held_bytes,
         archive_every_seconds=archive_interval(policy) if policy.continuous else 0,
         monthly_requests=estimate_monthly_requests(policy) if is_billed else 0,
+        inspected_unix_ms=status.inspected_unix_ms,
+        target_damage=status.target_damage,
         alarms=[*status.alarms, *(verification.alarm for verification in verifications if verification.alarm)],
     )

@@ -10,9 +10,10 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.features.backup.capture.holds import SKEW_SECONDS_MAX
+from dwd.features.backup.capture.inspector import advise_on_problem, describe_problem, inspect_now
 from dwd.features.backup.capture.intervals import archive_interval
 from dwd.features.backup.capture.policy_cursors import PolicyCursor, policy_cursors, read_cursor_hold, update_cursor
 from dwd.features.backup.catalogue.entries import Policy, policies
@@ -22,6 +23,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 WAIT_SECONDS = 20.0
 LOOK_SECONDS = 0.1
+INSPECT_SECONDS = 20.0
 
 
 async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: Stamp) -> Stamp:
@@ -49,6 +51,18 @@ async def flush_policy(dr: DrContext, name: str, policy: Policy) -> None:
     if await force_flush(dr, name, track, stamp) < stamp:
         message = f"policy {name} has not archived all changes yet" + (f": {track.trouble}" if track.trouble else "")
         raise Unavailable("backup.flush_pending", message, hint=f"see `dwctl backup status {name}`, and try again")
+
+
+async def require_restorable(dr: DrContext, name: str) -> None:
+    """Checks that the target holds the policy's newest backup and its whole archive. Raises Corrupt or Unavailable."""
+    record = await policy_cursors(dr).find(name)
+    inspection = await inspect_now(dr, name, record.value, seconds=INSPECT_SECONDS) if record else None
+    if inspection is None:
+        message = f"policy {name} has archived all changes, but the inspection of its target has not finished yet"
+        raise Unavailable("backup.flush_pending", message, hint="try again")
+    if inspection.problem:
+        error = Corrupt if inspection.is_lost else Unavailable
+        raise error("backup.not_kept", describe_problem(inspection), hint=advise_on_problem(name, inspection))
 
 
 async def flush_collected(dr: DrContext, repo: str) -> None:

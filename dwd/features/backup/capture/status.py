@@ -1,6 +1,7 @@
 """Reports the status of each backup policy: how much a restore would lose, and any alarms.
 
-It queries only the control Raft group and the metadata shards, never a repository's storage (the target).
+It combines what the control Raft group and the metadata shards say was saved with the last inspection of the
+repository's storage (the target).
 """
 
 from __future__ import annotations
@@ -12,9 +13,10 @@ from weakref import WeakSet
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, Stamp, job_name, stamp_ms
 from dwd.base.json_form import to_json
-from dwd.base.units import format_duration
+from dwd.base.units import format_duration, format_time
+from dwd.features.backup.capture.inspector import advise_on_problem, describe_problem, inspect_now, read_inspection
 from dwd.features.backup.capture.intervals import CONTINUOUS_RPO_SECONDS
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
@@ -31,6 +33,7 @@ from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.catalogue.entries import POLICY_KIND, Policy, policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.inspections import Inspection
 from dwd.features.backup.schedules import Schedule, schedules
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.runtime.observability.metrics import Audience, gauge
@@ -39,13 +42,15 @@ from dwd.runtime.worker import Progress
 OVERDUE_MS = 3_600_000
 UNSCHEDULED_MS_MAX = 7 * 86_400_000
 JOBS_LOOKED_AT = 100
+UNINSPECTED_MS_MAX = 3 * 3_600_000
 
 
 @frozen
 class Status:
     """The status of one policy. `job` is its newest run, whatever the outcome.
 
-    `rpo_seconds` is the age of the oldest unsaved change: 0 if there is none, None before the first backup.
+    `rpo_seconds` is the age of the oldest unsaved change: 0 if there is none, None before the first backup, and
+    while the target lacks files of the newest one.
     """
 
     name: str
@@ -59,10 +64,18 @@ class Status:
     alarms: tuple[str, ...] = ()
     blocked: str = ""
     """Why the last backup job could not write to the target, or an empty string."""
+    inspected_unix_ms: int = 0
+    """When the newest backup was last compared with the target."""
+    target_damage: str = ""
+    """What the target then lacked, and what to do about it."""
 
 
-async def read_policy_status(dr: DrContext, name: str, policy: Policy) -> Status:
-    """Returns a policy's status. Control group errors are raised, but an unreachable shard becomes an alarm."""
+async def read_policy_status(dr: DrContext, name: str, policy: Policy, *, inspect_seconds: float = 0) -> Status:
+    """Returns a policy's status. Control group errors are raised, but an unreachable shard or target becomes an alarm.
+
+    With `inspect_seconds`, it inspects the target now, and waits that long for the result. Otherwise, and after that
+    time, it uses the last inspection.
+    """
     track, schedule = await policy_cursors(dr).find(name), await schedules(dr).find(schedule_name(name))
     jobs = await dr.jobs.page(over=True, kind=RUN_KIND, limit=JOBS_LOOKED_AT, deadline=dr.deadline())
     status = Status(
@@ -73,7 +86,9 @@ async def read_policy_status(dr: DrContext, name: str, policy: Policy) -> Status
         job=next(iter(runs_of(jobs.jobs, name)), None),
         blocked=track.value.blocked if track else "",
     )
-    status = await _measure_rpo(dr, status)
+    inspection = await inspect_now(dr, name, status.track, seconds=inspect_seconds) if inspect_seconds else None
+    inspection = inspection or await read_inspection(dr, name, status.track)
+    status = _apply_inspection(await _measure_rpo(dr, status), inspection, dr.clock.unix_ms())
     own = (f"policy {name}: {alarm}" for alarm in (*status.alarms, *_find_alarms(status, dr.clock.unix_ms())))
     return replace(status, alarms=tuple(own))
 
@@ -106,6 +121,26 @@ async def _measure_rpo(dr: DrContext, status: Status) -> Status:
         unsaved_ms = min(unsaved_ms, stamp_ms(track.loss.since))
     held = sum(row.bytes_held for row in rows.values())
     return replace(status, rpo_seconds=max(0, now - unsaved_ms) / 1000, recoverable_unix_ms=until, held_bytes=held)
+
+
+def _apply_inspection(status: Status, inspection: Inspection | None, now_unix_ms: int) -> Status:
+    """Limits the recovery point to what the target was found to hold."""
+    if (last := status.track.last) is None:
+        return status
+    status = replace(status, inspected_unix_ms=inspection.unix_ms if inspection else last.ended_unix_ms)
+    if inspection is None or not inspection.problem:
+        if now_unix_ms - status.inspected_unix_ms <= UNINSPECTED_MS_MAX:
+            return status
+        since = format_time(status.inspected_unix_ms)
+        alarm = f"the target has not been inspected since {since}; run `dwctl backup status {status.name}`"
+        return replace(status, alarms=(*status.alarms, alarm))
+    alarm = f"{describe_problem(inspection)}; {advise_on_problem(status.name, inspection)}"
+    status = replace(status, alarms=(alarm, *status.alarms))
+    if not inspection.is_lost:
+        return status
+    until = min(status.recoverable_unix_ms, stamp_ms(Stamp(inspection.reached)))
+    rpo_seconds = max(status.rpo_seconds or 0, (now_unix_ms - until) / 1000) if until else None
+    return replace(status, target_damage=alarm, recoverable_unix_ms=until, rpo_seconds=rpo_seconds)
 
 
 def _find_alarms(status: Status, now_unix_ms: int) -> Iterator[str]:
@@ -160,13 +195,20 @@ class BackupWatch:
                 ]
         finally:
             self.found = statuses
-        compared = [status for status in statuses if status.track.control]
+        for name in dr.inspections.latest.keys() - {record.name for record in policies(dr).read_local(dr.meta.view)}:
+            del dr.inspections.latest[name]
+        compared = [status for status in statuses if status.track.control and not status.target_damage]
         self._digests = {
             scope: await self._compute_digest(scope) for scope in {status.policy.scope for status in compared}
         }
         for status in compared:
             await self._record_control_drift(status, self._digests[status.policy.scope][1])
         return Progress.IDLE
+
+    def measure_inspection_ages(self) -> list[tuple[float, dict[str, str]]]:
+        now = self._dr.clock.unix_ms()
+        inspected = (status for status in self.found if status.inspected_unix_ms)
+        return [((now - status.inspected_unix_ms) / 1000, {"policy": status.name}) for status in inspected]
 
     async def _compute_digest(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
         known = self._digests.pop(scope, None)
@@ -212,6 +254,22 @@ ALARMS = gauge(
     lambda: [(len(status.alarms), labels) for status, labels in _list_labeled_statuses()],
     labels=("policy",),
     needed_by=Audience.ON_CALL,
+)
+LOST = gauge(
+    "dwd.backup.lost",
+    "1 if the target lacks files of a policy's newest backup or its archive",
+    "1",
+    lambda: [(int(bool(status.target_damage)), labels) for status, labels in _list_labeled_statuses()],
+    labels=("policy",),
+    needed_by=Audience.ON_CALL,
+)
+INSPECTION_AGE = gauge(
+    "dwd.backup.inspection_age",
+    "Time since a policy's newest backup was compared with the target",
+    "s",
+    lambda: [reading for watch in list(_watches) for reading in watch.measure_inspection_ages()],
+    labels=("policy",),
+    needed_by=Audience.AUDITORS,
 )
 BLOCKED = gauge(
     "dwd.backup.blocked",

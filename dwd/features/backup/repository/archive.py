@@ -40,6 +40,8 @@ class SegmentWalk:
     def __init__(self, repository: Repository, manifest: Manifest, start: ShardPosition) -> None:
         self.covered = manifest.cut
         self.hole: Corrupt | None = None
+        self.empty: set[str] = set()
+        """The listed files that have zero bytes."""
         self._repository, self._target, self._manifest = repository, repository.target, manifest
         self._folder = shard_folder(manifest.policy, manifest.hold, start.shard)
         self._position = start.position
@@ -76,6 +78,8 @@ class SegmentWalk:
         """
         last = ""
         async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):
+            if not file.size:
+                self.empty.add(file.path)
             yield (last := file.path)
         if self.hole is not None:
             async for file in self._target.files(self._folder, after=f"{self._folder}{self._position:016x}"):

@@ -240,11 +240,14 @@ def check_certificates(credentials: Sequence[Credential]) -> PreflightResult:
     return build_passed_result(Check.CERTIFICATES, f"the next certificate expires in {format_time_left(least)}")
 
 
-def check_backups(unsaved_seconds: Mapping[str, float | None]) -> PreflightResult:
-    """Checks that backups are recent.
+def check_backups(unsaved_seconds: Mapping[str, float | None], losses: Sequence[str] = ()) -> PreflightResult:
+    """Checks that backups are recent, and still on their targets.
 
-    `unsaved_seconds` is the age of each policy's oldest unsaved change, or None before its first backup.
+    `unsaved_seconds` is the age of each policy's oldest unsaved change, or None before its first backup. `losses`
+    says what the targets lack.
     """
+    if losses:
+        return build_failed_result(Check.BACKUPS, losses, "see `dwctl backup status`")
     if not unsaved_seconds:
         return build_failed_result(
             Check.BACKUPS, ["the cluster has no backup policy"], "create one; see `dwctl backup policy --help`"

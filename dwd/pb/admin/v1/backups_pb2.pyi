@@ -20,6 +20,45 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class InspectBackupRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POLICY_FIELD_NUMBER: _builtins.int
+    policy: _builtins.str
+    def __init__(
+        self,
+        *,
+        policy: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["policy", b"policy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InspectBackupRequest: _TypeAlias = InspectBackupRequest  # noqa: Y015
+
+@_typing.final
+class InspectBackupReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INSPECTION_FIELD_NUMBER: _builtins.int
+    inspection: _builtins.bytes
+    """The result, as JSON. Empty if there is none yet."""
+    def __init__(
+        self,
+        *,
+        inspection: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["inspection", b"inspection"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___InspectBackupReply: _TypeAlias = InspectBackupReply  # noqa: Y015
+
+@_typing.final
 class ScanForBackupRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -290,13 +329,17 @@ class BackupPolicyInfo(_message.Message):
     ARCHIVE_EVERY_SECONDS_FIELD_NUMBER: _builtins.int
     MONTHLY_REQUESTS_FIELD_NUMBER: _builtins.int
     SCOPE_CHANGED_FIELD_NUMBER: _builtins.int
+    INSPECTED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    TARGET_DAMAGE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     last_backup: _builtins.str
     last_backup_unix_ms: _builtins.int
     next_unix_ms: _builtins.int
     running_job: _builtins.str
     rpo_seconds: _builtins.float
-    """The age in seconds of the oldest change that is not in the repository, or 0. Absent before the first backup."""
+    """The age in seconds of the oldest change that is not in the repository, or 0. Absent before the first backup,
+    and while the target lacks files of the newest one.
+    """
     recoverable_until_unix_ms: _builtins.int
     held_bytes: _builtins.int
     archive_every_seconds: _builtins.int
@@ -307,6 +350,10 @@ class BackupPolicyInfo(_message.Message):
     """
     scope_changed: _builtins.bool
     """Set if the policy had another bucket or prefix at its last backup."""
+    inspected_unix_ms: _builtins.int
+    """When the newest backup was last compared with the target. 0 before the first backup."""
+    target_damage: _builtins.str
+    """What the target then lacked of the newest backup or its archive, and what to do. It is also among the alarms."""
     @_builtins.property
     def settings(self) -> Global___BackupSettings: ...
     @_builtins.property
@@ -327,10 +374,12 @@ class BackupPolicyInfo(_message.Message):
         archive_every_seconds: _builtins.int = ...,
         monthly_requests: _builtins.int = ...,
         scope_changed: _builtins.bool | None = ...,
+        inspected_unix_ms: _builtins.int = ...,
+        target_damage: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_scope_changed", b"_scope_changed", "rpo_seconds", b"rpo_seconds", "scope_changed", b"scope_changed", "settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_scope_changed", b"_scope_changed", "alarms", b"alarms", "archive_every_seconds", b"archive_every_seconds", "held_bytes", b"held_bytes", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "monthly_requests", b"monthly_requests", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "scope_changed", b"scope_changed", "settings", b"settings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_scope_changed", b"_scope_changed", "alarms", b"alarms", "archive_every_seconds", b"archive_every_seconds", "held_bytes", b"held_bytes", "inspected_unix_ms", b"inspected_unix_ms", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "monthly_requests", b"monthly_requests", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "scope_changed", b"scope_changed", "settings", b"settings", "target_damage", b"target_damage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015
@@ -390,16 +439,20 @@ class ListBackupPoliciesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NAME_FIELD_NUMBER: _builtins.int
+    INSPECT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The policy to list. Empty means all."""
+    inspect: _builtins.bool
+    """Whether to inspect the targets now, for up to 20 seconds, instead of reporting their last periodic inspection."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
+        inspect: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["inspect", b"inspect", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

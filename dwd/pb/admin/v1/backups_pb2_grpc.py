@@ -65,6 +65,11 @@ class BackupsStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.FromString,
                 _registered_method=True)
+        self.InspectBackup = channel.unary_unary(
+                '/dwd.admin.v1.Backups/InspectBackup',
+                request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupReply.FromString,
+                _registered_method=True)
 
 
 class BackupsServicer:
@@ -88,7 +93,8 @@ class BackupsServicer:
 
     def FlushBackupPolicy(self, request, context):
         """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
-        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or
+        the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -111,6 +117,13 @@ class BackupsServicer:
 
     def GetFreeSpace(self, request, context):
         """Reports the free space of the responding node, which limits the changes that shards keep for backups.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def InspectBackup(self, request, context):
+        """Inspects a policy's newest backup on its target, for a node that has not mounted the repository's directory.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -148,6 +161,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.GetFreeSpace,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.SerializeToString,
+            ),
+            'InspectBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.InspectBackup,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -313,6 +331,33 @@ class Backups:
             '/dwd.admin.v1.Backups/GetFreeSpace',
             dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def InspectBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Backups/InspectBackup',
+            dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_backups__pb2.InspectBackupReply.FromString,
             options,
             channel_credentials,
             insecure,

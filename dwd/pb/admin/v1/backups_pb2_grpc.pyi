@@ -41,7 +41,8 @@ class BackupsStub:
     """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound."""
     FlushBackupPolicy: _grpc.UnaryUnaryMultiCallable[_backups_pb2.FlushBackupPolicyRequest, _backups_pb2.BackupPolicyInfo]
     """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
-    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or
+    the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).
     """
     RemoveBackupPolicy: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
@@ -51,6 +52,8 @@ class BackupsStub:
     """
     GetFreeSpace: _grpc.UnaryUnaryMultiCallable[_backups_pb2.GetFreeSpaceRequest, _backups_pb2.GetFreeSpaceReply]
     """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
+    InspectBackup: _grpc.UnaryUnaryMultiCallable[_backups_pb2.InspectBackupRequest, _backups_pb2.InspectBackupReply]
+    """Inspects a policy's newest backup on its target, for a node that has not mounted the repository's directory."""
 
 @_typing.type_check_only
 class BackupsAsyncStub(BackupsStub):
@@ -65,7 +68,8 @@ class BackupsAsyncStub(BackupsStub):
     """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound."""
     FlushBackupPolicy: _aio.UnaryUnaryMultiCallable[_backups_pb2.FlushBackupPolicyRequest, _backups_pb2.BackupPolicyInfo]  # type: ignore[assignment]
     """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
-    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or
+    the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).
     """
     RemoveBackupPolicy: _aio.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]  # type: ignore[assignment]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
@@ -75,6 +79,8 @@ class BackupsAsyncStub(BackupsStub):
     """
     GetFreeSpace: _aio.UnaryUnaryMultiCallable[_backups_pb2.GetFreeSpaceRequest, _backups_pb2.GetFreeSpaceReply]  # type: ignore[assignment]
     """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
+    InspectBackup: _aio.UnaryUnaryMultiCallable[_backups_pb2.InspectBackupRequest, _backups_pb2.InspectBackupReply]  # type: ignore[assignment]
+    """Inspects a policy's newest backup on its target, for a node that has not mounted the repository's directory."""
 
 class BackupsServicer(metaclass=_abc_1.ABCMeta):
     """Any node can serve these calls. Backups run as the job backup.run."""
@@ -104,7 +110,8 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.BackupPolicyInfo, _abc.Awaitable[_backups_pb2.BackupPolicyInfo]]:
         """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
-        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or
+        the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).
         """
 
     @_abc_1.abstractmethod
@@ -132,5 +139,13 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.GetFreeSpaceReply, _abc.Awaitable[_backups_pb2.GetFreeSpaceReply]]:
         """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
+
+    @_abc_1.abstractmethod
+    def InspectBackup(
+        self,
+        request: _backups_pb2.InspectBackupRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.InspectBackupReply, _abc.Awaitable[_backups_pb2.InspectBackupReply]]:
+        """Inspects a policy's newest backup on its target, for a node that has not mounted the repository's directory."""
 
 def add_BackupsServicer_to_server(servicer: BackupsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

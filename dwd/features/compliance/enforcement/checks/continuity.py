@@ -99,6 +99,9 @@ class ContinuityChecks:
         )
         if last is None or self._is_older_than_days(stamp_ms(last.cut), BACKUP_DAYS_MAX):
             return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
+        if (inspection := self.dr.inspections.find(policy, repo, last.backup)) and inspection.is_lost:
+            why = f"repository {repo} lacks the newest state of policy {policy}: {inspection.problem}"
+            return violation(why, f"see `dwctl backup status {policy}`")
         results = {
             entry.name: entry.value
             for entry in verification_records(self.dr, repo).read_local(view)
