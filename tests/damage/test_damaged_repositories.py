@@ -64,10 +64,11 @@ async def test_every_version_returns_right_or_is_listed(tmp_path: Path, seed: in
             stamp, arguments = manifest.cut, {"backup": manifest.id}
         print(f"seed {seed}: {', '.join(history.steps)}", *damage, f"restore {arguments or 'latest'}", sep="\n  ")
 
+        depth = ("catalogue", "content")[seed % 2]  # the default budget covers a repository of this size
         if rng.random() < 0.5:  # a verification repairs the index, so the restore must also work before it
-            findings, report = await verify(site), await run_restore(fresh, **arguments)
+            findings, report = await verify(site, depth), await run_restore(fresh, **arguments)
         else:
-            report, findings = await run_restore(fresh, **arguments), await verify(site)
+            report, findings = await run_restore(fresh, **arguments), await verify(site, depth)
         print(f"  verification: {findings}\n  restore: {report.message}")
         restored = await read_state(fresh)
 
@@ -85,10 +86,10 @@ async def test_every_version_returns_right_or_is_listed(tmp_path: Path, seed: in
     check_restore(report, effects, history.states[stamp], restored)
 
 
-async def verify(site: Site) -> str:
+async def verify(site: Site, depth: str) -> str:
     """Returns the findings of a verification, or "" if it succeeds."""
-    row = await site.node.run("backup.verify", repo="vault", depth="content")
-    verdict = (await verification_records(site.parts, "vault").find("content")).value
+    row = await site.node.run("backup.verify", repo="vault", depth=depth)
+    verdict = (await verification_records(site.parts, "vault").find(depth)).value
     return "" if row.state is JobState.DONE else "; ".join((verdict.summary, *verdict.findings))
 
 
