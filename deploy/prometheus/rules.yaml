@@ -1002,6 +1002,17 @@ groups:
       description: A backup or the archiver could not write. A full repository with a prune schedule is pruned immediately. Changes are not backed up until the target is writable again.
       command: dwctl backup status {{ $labels.policy }}
       runbook: docs/how-to/backups.md#back-up-a-cluster
+  - alert: BackupLost
+    expr: max by (cluster, policy) (dwd_backup_lost) > 0
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: The target of backup policy {{ $labels.policy }} lacks its newest state
+      description: Files of the newest backup or its archive are missing or damaged, or the whole repository is gone. A restore of the latest state would fail or be incomplete.
+      command: dwctl backup status {{ $labels.policy }}
+      runbook: docs/how-to/backups.md#verify-backups
   - alert: BackupDamaged
     expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
     for: 1m

@@ -118,6 +118,20 @@ RULES = (
         runbook="docs/how-to/backups.md#back-up-a-cluster",
     ),
     Rule(
+        name="BackupLost",
+        condition=Threshold(flag("dwd.backup.lost", "policy", of_leader=True), says="The target lacks files"),
+        severity=Severity.CRITICAL,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="The target of backup policy {policy} lacks its newest state",
+        meaning="Files of the newest backup or its archive are missing or damaged, or the whole repository is gone.",
+        impact="A restore of the latest state would fail or be incomplete.",
+        diagnosis="Check the policy's alarms, which name a file and the next step.",
+        command="dwctl backup status {policy}",
+        mitigation="Mount the target or recover its files from a copy. Otherwise, run `dwctl backup run`.",
+        runbook="docs/how-to/backups.md#verify-backups",
+    ),
+    Rule(
         name="BackupDamaged",
         condition=Threshold(
             flag("dwd.backup.verification.failed", "repo", "depth", of_leader=True, depth=_DEPTHS),

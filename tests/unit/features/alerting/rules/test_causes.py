@@ -27,6 +27,7 @@ from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.telemetry import watch_space
 from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, WEEK
 from dwd.features.alerting.signals import control, node
+from dwd.features.backup.capture.status import LOST, BackupWatch
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance.watch import VerifyWatch
@@ -397,6 +398,27 @@ async def test_twin_is_named_until_it_has_stopped_trying(alerts: Bench) -> None:
     await alerts.fires("NodeRunsTwice")
     clock.advance(2 * MINUTE)
     await alerts.resolves("NodeRunsTwice")
+
+
+(READ_LOSSES,) = LOST.callbacks()
+"""The bench removes the callbacks of all gauges."""
+
+
+@proves("BackupLost")
+async def test_deleted_pack_alerts_until_the_next_backup(alerts: Bench, keep: Keep, monkeypatch) -> None:  # noqa: F811
+    for name, value in {"DIRECTORY_SECONDS": 0, "PAUSE_FACTOR": 0, "BRIEF_WAIT_SECONDS": 60}.items():
+        monkeypatch.setattr(f"dwd.features.backup.capture.inspector.{name}", value)
+    watch = BackupWatch(keep.parts)
+    LOST.watch(READ_LOSSES)
+    await keep.back_up("a")
+    await watch.work()
+    await alerts.is_quiet("BackupLost")
+    keep.files("packs")[0].unlink()
+    await watch.work()
+    assert (await alerts.fires("BackupLost")).labels == (("policy", "p"),)
+    await keep.back_up()
+    await watch.work()
+    await alerts.resolves("BackupLost")
 
 
 @proves("BackupUnverified")
