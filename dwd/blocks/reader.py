@@ -44,6 +44,8 @@ KNOWN_DOWN = "known_down"
 The field is true if the cluster topology lists too many of the block's devices as down. The caller should then not
 wait for the block to become readable.
 """
+KNOWN_LOST = "known_lost"
+"""The name of another Boolean field in that error. It is true if the return of every absent node would not help."""
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
@@ -198,6 +200,8 @@ class _BlockRead:
     _active: InFlight[_Request, Fetched]
     _got: dict[int, tuple[int, int, memoryview]] = field(default_factory=dict)
     _tried: set[int] = field(default_factory=set)
+    _unusable: set[int] = field(default_factory=set)
+    """The fragments that their devices reported as missing or corrupt."""
     _errors: list[DwError] = field(default_factory=list)
     _where: dict[int, DeviceId] = field(default_factory=dict)
     _hull: tuple[int, int] = (0, 0)
@@ -299,6 +303,7 @@ class _BlockRead:
             self.reader.latencies.record_response(request.device, request.began, write=False, at=at)
             cause = "missing" if isinstance(error, NotFound) else "corrupt" if error is not None else "stale"
             self.reader.reports.add(self.block, self.owner, request.index, cause)
+            self._unusable.add(request.index)
         elif isinstance(error, Busy):
             self.reader.latencies.record_abandoned(request.device)
         else:
@@ -373,7 +378,18 @@ class _BlockRead:
             ),
             block=self.block.block.hex(),
             known_down=up < self.profile.data,
+            known_lost=self._count_surviving_fragments() < self.profile.data,
         )
+
+    def _count_surviving_fragments(self) -> int:
+        """Counts the fragments that may be intact. A local device that is down has failed, because its node is up."""
+        views, local = self.reader.topology.devices(), self.reader.topology.local_node
+        gone = {
+            device
+            for device, view in views.items()
+            if view.health is DeviceHealth.LOST or (view.health is DeviceHealth.DOWN and view.node == local)
+        }
+        return sum(index not in self._unusable and device not in gone for index, device in self._where.items())
 
 
 def _matches_request(fetched: Fetched, request: _Request, block: StoredBlock) -> bool:

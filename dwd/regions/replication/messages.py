@@ -154,7 +154,7 @@ class SendBlock:
 
 
 UNREADABLE = "the sending region cannot read it: "
-"""Begins the reason of a version whose block is missing or corrupt, although all its devices answered."""
+"""Begins the reason of a version whose block is lost, and not just on nodes that are away."""
 
 
 def error_to_ack(error: DwError) -> Acknowledgement:

@@ -15,6 +15,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_from_unix_ms
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import KIB, MIB
+from dwd.blocks.reader import KNOWN_LOST
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetParcel, GetParcels
 from dwd.meta.core.shard.replication.rows import Content, Parcel, SharedEntry, Slot
@@ -393,7 +394,8 @@ class ObjectReplicator:
         except InvariantViolation:
             raise
         except DwError as error:  # repair may have moved the block, or will repair it
-            reason = f"{UNREADABLE if isinstance(error, Corrupt) else ''}{error_to_ack(error).reason}"
+            is_lost = isinstance(error, Corrupt) or error.fields.get(KNOWN_LOST)
+            reason = f"{UNREADABLE if is_lost else ''}{error_to_ack(error).reason}"
             return Acknowledgement(reception=Reception.DEFERRED, reason=reason)
 
     async def _read_version(self, slot: Slot, offset: int) -> Parcel | None:

@@ -16,6 +16,8 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth
+from dwd.blocks.reader import KNOWN_LOST
 from tests.support.blocks.fragments import OWNER, put
 from tests.support.fakes.memory_blocks import MemoryCluster
 
@@ -151,6 +153,30 @@ async def test_the_read_fails_typed_when_more_is_damaged_than_survived(tmp_path:
             flip(holder(cluster, block, index), block, index, 0)
         with pytest.raises((Corrupt, Unavailable)):
             await get(cluster, block)
+
+
+@pytest.mark.parametrize("third", ["away", "retired", "failed", "marked missing", "corrupt"])
+async def test_a_failed_read_tells_a_lost_block_from_one_that_is_away(tmp_path: Path, third: str) -> None:
+    async with MemoryCluster(tmp_path) as cluster:
+        block = await put(cluster, BIG)
+        devices = locate_fragments(cluster.stores[NodeId(1)].reader.topology, block)
+        nodes = [cluster.stores[NodeId(1)].reader.topology.devices()[devices[index]].node for index in range(6)]
+        flip(holder(cluster, block, 0), block, 0, 0)
+        cluster.kill(nodes[1])
+        cluster.topology.set_health(devices[1], DeviceHealth.LOST)
+        if third == "corrupt":
+            flip(holder(cluster, block, 2), block, 2, 0)
+        elif third == "marked missing":
+            block = replace(block, missing=(2,))
+        elif third == "failed":
+            await holder(cluster, block, 2).close()
+            cluster.topology.set_health(devices[2], DeviceHealth.DOWN)
+        else:
+            cluster.kill(nodes[2])
+            cluster.topology.set_health(devices[2], DeviceHealth.LOST if third == "retired" else DeviceHealth.DOWN)
+        with pytest.raises(Unavailable) as raised:
+            await get(cluster, block, node=nodes[2 if third == "failed" else 5])
+        assert raised.value.fields[KNOWN_LOST] == (third != "away")
 
 
 async def test_stale_fragments_are_never_used_when_the_row_tells_another_story(tmp_path: Path) -> None:

@@ -156,7 +156,7 @@ async def test_a_new_region_serves_once_it_has_everything(two: World, monkeypatc
 IN_A_BLOCK = os.urandom(100_000)
 
 
-async def plan_seeding_with_unreadable_object(world: World, monkeypatch, error_type) -> tuple[Run, list]:
+async def plan_seeding_with_unreadable_object(world: World, monkeypatch, *, is_lost) -> tuple[Run, list]:
     """Returns the job, and the failed reads of the object `bad`. It is readable again once the list holds None."""
     eu, us = world.sites
     read, failures = eu.node.context.blocks.read, []
@@ -164,7 +164,7 @@ async def plan_seeding_with_unreadable_object(world: World, monkeypatch, error_t
     async def read_all_but_one(block, *, owner, **options):
         if owner.key == "bad" and None not in failures:
             failures.append(block)
-            raise error_type("blocks.unreadable", "too few fragments")
+            raise Unavailable("blocks.unreadable", "too few fragments", known_lost=is_lost)
         return await read(block, owner=owner, **options)
 
     monkeypatch.setattr(eu.node.context.blocks, "read", read_all_but_one)
@@ -179,7 +179,7 @@ async def plan_seeding_with_unreadable_object(world: World, monkeypatch, error_t
 
 async def test_seeding_ends_and_counts_what_the_source_has_lost(two: World, monkeypatch) -> None:
     us = two.sites[1]
-    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, Corrupt)
+    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, is_lost=True)
     with pytest.raises(Corrupt, match="everything has arrived except 1 version that eu cannot read"):
         await asyncio.wait_for(run.steps(*seed_job.STEPS), 20)
     assert (await us.get("good"), own(us).seeding) == (IN_A_BLOCK, True)
@@ -192,7 +192,7 @@ async def test_seeding_ends_and_counts_what_the_source_has_lost(two: World, monk
 
 async def test_seeding_waits_for_a_device_that_is_away(two: World, monkeypatch) -> None:
     us = two.sites[1]
-    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, Unavailable)
+    run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, is_lost=False)
     async with asyncio.TaskGroup() as group:
         group.create_task(run.steps(*seed_job.STEPS))
         await until(lambda: len(failures) > 4)
