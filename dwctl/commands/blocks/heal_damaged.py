@@ -131,7 +131,7 @@ def _print_summary(sink: Output, listing: _Listing, *, is_supposed: bool) -> Non
             f"{'would be lost' if is_supposed else 'lost'}, {counts['unavailable']:,} unavailable until a node or "
             "remote tier responds"
         ),
-        "every fragment was read and verified"
+        "the devices that responded read and verified their fragments; those of absent nodes were not checked"
         if request.pages
         else "the devices answered from their indexes; pass --pages to find corrupt data that no scrub has found yet",
         *listing.notes,

@@ -6,6 +6,7 @@ are left. So a small object can outlive the rest of its bundle.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence, Set
 from enum import IntEnum
 
@@ -24,6 +25,8 @@ from dwd.runtime.concurrency import map_concurrent
 
 READS_AT_ONCE = 4
 JUDGE_SECONDS = 120.0
+TIER_FAILURES_MAX = 8
+"""After this many unavailable objects in a row, a tier is no longer asked. A server may fail single damaged objects."""
 
 
 class Readability(IntEnum):
@@ -69,7 +72,7 @@ class RangeJudge:
     ) -> None:
         self._recount, self._topology, self._store, self._clock = recount, topology, store, clock
         self._has_failed, self._supposed_lost, self._reads_data = has_failed, supposed_lost, reads_data
-        self._silent_tiers: set[str] = set()
+        self._tier_failures = Counter[str]()
         self._responding: set[NodeId] = set()
 
     async def judge(self, ranges: Sequence[BlockRange]) -> list[Readability]:
@@ -144,14 +147,13 @@ class RangeJudge:
         return Readability.READABLE if may_be_decoded else Readability.UNREPAIRABLE
 
     async def _ask_tier(self, wanted: BlockRange, deadline: float) -> Readability:
-        if (tier := wanted.stored.profile) in self._silent_tiers:
+        if self._tier_failures[tier := wanted.stored.profile] >= TIER_FAILURES_MAX:
             return Readability.UNAVAILABLE
         start = wanted.offset if self._reads_data else wanted.offset + wanted.length - 1
         outcome = await self._read(wanted, start, deadline)
         if outcome is Readability.UNAVAILABLE:  # servers fail single requests now and then
             outcome = await self._read(wanted, start, deadline)
-        if outcome is Readability.UNAVAILABLE:
-            self._silent_tiers.add(tier)
+        self._tier_failures[tier] = self._tier_failures[tier] + 1 if outcome is Readability.UNAVAILABLE else 0
         return outcome
 
     async def _read(self, wanted: BlockRange, start: int, deadline: float) -> Readability:
