@@ -76,12 +76,12 @@ def site(tmp_path_factory):
 
 def test_mirror_leaves_a_repository_in_its_target_alone(site):
     site.create("far")
-    site.create("data", "a", "repo/config/taken", "repo/notes")
+    site.create("data", "a", "repo/config/taken", "repo/notes", "repo/reserved-seats")
     site.do(*site.add_repo("vault", "cloud:far/repo"))
     site.do("backup", "policy", "set", "all", "--repo", "vault", "--bucket", "data")
     site.do("backup", "run", "all")
     files = site.contents("far")
-    assert all(key.removeprefix("repo/").startswith(TOP_LEVEL) for key in files)
+    assert all(key.removeprefix("repo/").startswith(TOP_LEVEL) for key in files.keys() - {"repo/reserve"})
 
     for remote in ("cloud", "again", "by-name"):
         assert "backup repository vault" in site.refusal(*site.mirror("data", "far", "--delete", remote=remote))
@@ -93,6 +93,22 @@ def test_mirror_leaves_a_repository_in_its_target_alone(site):
     assert mirror["troubles"] == 1
     assert site.contents("far").items() >= (files | {"a": b"data", "repo/notes": b"data"}).items()
     assert "repo/config/taken" not in site.contents("far")
+
+
+@pytest.mark.parametrize("damage", ["flipped", "deleted"])
+def test_repository_with_a_damaged_configuration_is_recognized_under_another_address(site, damage):
+    site.create(damage)
+    site.create(source := f"to-{damage}", "a")
+    site.do(*site.add_repo(damage, f"cloud:{damage}/repo"))
+    site.do("backup", "policy", "set", damage, "--repo", damage, "--bucket", source)
+    site.do("backup", "run", damage)
+    config = {"Bucket": damage, "Key": "repo/config/0000000001"}
+    if damage == "deleted":
+        site.s3.delete_object(**config)
+    else:
+        stored = site.s3.get_object(**config)["Body"].read()
+        site.s3.put_object(**config, Body=stored[:-1] + bytes([stored[-1] ^ 1]))
+    assert "backup repository" in site.refusal(*site.mirror(source, damage, "--delete", remote="by-name"))
 
 
 def test_nothing_is_set_up_where_a_mirror_deletes(site):
@@ -133,6 +149,16 @@ def test_later_mirror_does_not_overwrite_the_keys_of_an_earlier_one(site):
     job = site.run_first_pass(site.mirror("first", "both"))["job"]
     assert f"belongs to mirror {job}" in site.run_first_pass(site.mirror("second", "both", remote="again"))["waits_for"]
     assert site.contents("both") == {"shared": b"first", "x": b"first", "y": b"second"}
+
+
+def test_later_mirror_goes_on_when_the_source_of_an_earlier_one_is_deleted(site):
+    site.create("joint")
+    site.create("former")
+    site.create("later", "a")
+    site.run_first_pass(site.mirror("former", "joint"))
+    site.s3.delete_bucket(Bucket="former")
+    assert not site.run_first_pass(site.mirror("later", "joint"))["troubles"]
+    assert site.contents("joint") == {"a": b"later"}
 
 
 def test_repository_is_refused_inside_the_folders_of_another(site):

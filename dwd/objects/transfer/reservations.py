@@ -29,13 +29,15 @@ class Reservation:
     remote: str
     bucket: str
     prefixes: tuple[str, ...]
+    keys: tuple[str, ...] = ()
+    """Single keys outside the prefixes."""
     is_retired: bool = False
     """Whether the owner no longer adds data. Some may remain."""
     recognize: Callable[[HttpBucket], Awaitable[bool]] | None = None
     """Returns whether a bucket holds the owner's data. By default, any key under the prefixes proves that."""
 
     def holds(self, key: str) -> bool:
-        return key.startswith(self.prefixes)
+        return key.startswith(self.prefixes) or key in self.keys
 
     def overlaps(self, *prefixes: str) -> bool:
         return any(self.holds(prefix) or own.startswith(prefix) for prefix in prefixes for own in self.prefixes)

@@ -14,17 +14,18 @@ from dwd.features.backup.catalogue.entries import repos
 from dwd.features.backup.catalogue.lookup import parse_location
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.repository.core.keys import RepositoryKey
-from dwd.features.backup.repository.repository import read_config
+from dwd.features.backup.repository.repository import RESERVE, read_config
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.context import FeatureContext
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.reservations import Reservation, make_overlap_error
 
 TOP_LEVEL = (
     *("archive/", "condemned/", "config/", "control/", "ended/", "holds/", "imports/", "index/", "locks/"),
-    *("manifests/", "packs/", "pages/", "partial/", "reached/", "reserve", "stubs/", "trees/"),
+    *("manifests/", "packs/", "pages/", "partial/", "reached/", "stubs/", "trees/"),
 )
-"""Every path in a repository starts with one of these."""
+"""The folders of a repository. Its only other file is RESERVE."""
 RESOLVE_SECONDS = 3.0
 
 
@@ -33,7 +34,8 @@ def reserve_repo(name: str, location: str) -> Reservation:
     remote, bucket, prefix = parse_location(location)
     root = f"{prefix.strip('/')}/".lstrip("/") if remote else os.path.normpath(location).rstrip("/") + "/"
     prefixes = tuple(root + entry for entry in TOP_LEVEL)
-    return Reservation(owner=f"backup repository {name}", remote=remote, bucket=bucket, prefixes=prefixes)
+    owner = f"backup repository {name}"
+    return Reservation(owner=owner, remote=remote, bucket=bucket, prefixes=prefixes, keys=(root + RESERVE,))
 
 
 async def list_reservations(context: FeatureContext) -> list[Reservation]:
@@ -76,8 +78,15 @@ async def _resolve(path: str) -> str:
 
 
 async def _holds_repo(location: str, key: RepositoryKey, bucket: HttpBucket) -> bool:
-    """Returns whether the bucket holds the repository that has this key, at the prefix of its location."""
+    """Returns whether the bucket holds the repository that has this key, at the prefix of its location.
+
+    A repository there whose configuration is unreadable or missing counts too, because it may be this one.
+    """
+    prefix = parse_location(location)[2]
     try:
-        return (await read_config(S3Target(bucket, parse_location(location)[2]))).public == key.public
-    except (Corrupt, NotFound, VersionRefused):
-        return False
+        return (await read_config(S3Target(bucket, prefix))).public == key.public
+    except (Corrupt, VersionRefused):
+        return True
+    except NotFound:
+        folders = (f"{prefix.strip('/')}/{folder}/".lstrip("/") for folder in ("manifests", "packs", "trees"))
+        return any([await read_first_page(bucket, prefix=folder, after="") for folder in folders])
