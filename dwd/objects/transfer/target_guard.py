@@ -5,18 +5,21 @@ fails only the keys that are theirs.
 
 Invariant: a running mirror neither writes nor deletes a reserved key, however the overlap came about. It can come about
 without a refusal if a remote gets another address, a repository is attached, or an older release started the mirror.
+
+Hazard: a mirror into a local bucket is checked only against other mirrors. It does not notice a remote that points back
+at this cluster.
 """
 
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
-from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, Undeleted
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
 from dwd.objects.transfer.bucket_pair import BucketOpener, PrefixView
 from dwd.objects.transfer.mirror_job import MirrorSpec
 from dwd.objects.transfer.mirrors import Mirror, list_mirrors
@@ -170,6 +173,10 @@ class _GuardedTarget(PrefixView):
         await self._require_own(key)
         return await super().complete_upload(key, upload, parts, precondition=precondition)
 
+    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
+        if isinstance(self._whole, MayDropTags):
+            await self._whole.ensure_tags(key, tags, etag=etag)
+
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         """Deletes the objects, except those that were reserved since they were listed."""
         self._reservations = await self._refresh()
@@ -182,8 +189,9 @@ class _GuardedTarget(PrefixView):
         if owner := self._find_owner(key):
             raise Conflict(OVERLAP, f"in the target, this key belongs to {owner}")
         for job, (prefix, open_source) in self._sources.items():
-            if key.startswith(prefix) and await (await open_source()).find(key):
-                raise Conflict(OVERLAP, f"in the target, this key belongs to mirror {job_name(job)}")
+            with suppress(NotFound):  # that mirror's source bucket or remote has been deleted
+                if key.startswith(prefix) and await (await open_source()).find(key):
+                    raise Conflict(OVERLAP, f"in the target, this key belongs to mirror {job_name(job)}")
 
     def _find_owner(self, key: str) -> str | None:
         return next((reservation.owner for reservation in self._reservations if reservation.holds(key)), None)

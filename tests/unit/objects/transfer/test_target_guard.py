@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -63,6 +64,13 @@ async def test_keys_that_are_reserved_during_a_pass_are_not_deleted(sides):
     reservations.append(PACKS)
     assert (await prune(sides, target)).deleted == 3
     assert await held(sides.far) == {"a": b"1"} | FILES
+
+
+async def test_tags_that_the_server_drops_are_still_set(sides):
+    sides.far.ensure_tags = AsyncMock()
+    target = await build_guard(sides, [PACKS]).protect(read_spec(ARGUMENTS), 1, sides.far)
+    await target.ensure_tags("a", {"team": "red"}, etag="1")
+    sides.far.ensure_tags.assert_awaited_once_with("a", {"team": "red"}, etag="1")
 
 
 async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
