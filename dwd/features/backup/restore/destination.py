@@ -16,7 +16,6 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved_control import SavedBucket
 from dwd.features.backup.restore import history
 from dwd.features.backup.restore.core.items import Item, check_destination_key
-from dwd.features.backup.restore.history import STRAY_OWNER
 from dwd.features.backup.restore.planner import (
     require_restorable,
     truncate_notes,
@@ -32,6 +31,8 @@ from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import EncryptionMode
+
+STRAY_OWNER = history.STRAY_OWNER
 
 
 async def prepare_bucket(job: SliceJob, source: Source, items: Sequence[Item]) -> BucketRow | None:
