@@ -8,6 +8,7 @@ DAMAGE_SEEDS selects the seeds, as in `17` or `0-199`. With `-s`, each prints it
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from pathlib import Path
 from random import Random  # noqa: TID251 - the seed decides, and a failure prints it
 
@@ -21,7 +22,7 @@ from dwd.features.backup.repository.writer import Writer
 from dwd.meta.core.control.job_rows import JobState
 from tests.damage.damage import damage_repository
 from tests.damage.dependencies import Dependencies, Effects
-from tests.damage.history import PART_BYTES, History, State, read_files, read_state
+from tests.damage.history import PART_BYTES, History, State, Version, read_files, read_state
 from tests.damage.report import Report, run_restore
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.restore_site import Site, kinds_of
@@ -120,10 +121,29 @@ def check_earlier_point(report: Report, files: Dependencies, effects: Effects, w
     assert leaves_no_trace or not report.succeeded or "HAS LOST" in report.message, "it went back in time silently"
 
 
+def is_stand_in(name: VersionName, version: Version, report: Report) -> bool:
+    """Returns whether it is a delete marker that the restore has put right next to a missing version."""
+    neighbors = {replace(name, version=name.version + step) for step in (-1, 1)}
+    return version.data is None and not neighbors.isdisjoint(report.listed)
+
+
+def check_older_versions_are_hidden(report: Report, expected: State, restored: State) -> None:
+    def find_latest(state: State, name: VersionName) -> Version | None:
+        versions = (row for other, row in state.items() if (other.bucket, other.key) == (name.bucket, name.key))
+        return max(versions, key=lambda row: row.modified, default=None)
+
+    for name in report.listed:
+        if name in expected and expected[name] == find_latest(expected, name):
+            current = find_latest(restored, name)
+            assert current is None or current.data is None, f"an older version has taken the place of {name}"
+
+
 def check_restore(report: Report, effects: Effects, expected: State, restored: State) -> None:
     def is_unnamed(name: VersionName) -> bool:
         return any((first or name) <= name <= (last or name) for first, last in report.unnamed)
 
+    check_older_versions_are_hidden(report, expected, restored)
+    restored = {name: row for name, row in restored.items() if name in expected or not is_stand_in(name, row, report)}
     wrong = {name for name in expected.keys() | restored.keys() if expected.get(name) != restored.get(name)}
     print(f"  {len(expected)} versions, {len(wrong)} not as they were, {len(report.listed)} listed")
     for name in sorted(wrong):
