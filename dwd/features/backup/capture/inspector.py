@@ -17,7 +17,6 @@ import structlog
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, SafetyRefused, VersionRefused
 from dwd.base.units import format_duration, format_time
 from dwd.features.backup.capture.policy_cursors import PolicyCursor
-from dwd.features.backup.capture.spread import list_other_nodes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Run
 from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
@@ -26,6 +25,7 @@ from dwd.features.backup.inspections import Condition, Inspection
 from dwd.features.backup.repository.core.segments import archive_folder_path
 from dwd.features.backup.repository.presence import PresenceCheck
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.sharing import list_other_nodes
 from dwd.features.diagnosis.installation import Probes
 from dwd.runtime.concurrency import fan_out
 
@@ -78,11 +78,10 @@ async def inspect_now(
 def describe_problem(inspection: Inspection) -> str:
     """Says what an inspection found wrong, and when."""
     when, repo = format_time(inspection.unix_ms), inspection.repo
-    match inspection.condition:
-        case Condition.UNREACHABLE:
-            return f"repository {repo} could not be read at {when}: {inspection.problem}"
-        case Condition.ABSENT:
-            return f"repository {repo} was gone or replaced at {when}: {inspection.problem}"
+    if inspection.condition is Condition.UNREACHABLE:
+        return f"repository {repo} could not be read at {when}: {inspection.problem}"
+    if inspection.condition is Condition.ABSENT:
+        return f"repository {repo} was gone or replaced at {when}: {inspection.problem}"
     return f"repository {repo} lacked data of the newest state at {when}: {inspection.problem}"
 
 
