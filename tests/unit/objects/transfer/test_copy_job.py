@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 import pytest
 
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, Unavailable
 from dwd.base.units import MIB
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import JobKind
@@ -21,6 +21,7 @@ from tests.support.fakes.gateway import ALICE
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_objects import MemoryObjects
+from tests.support.fakes.mirror_site import list_all
 from tests.support.fakes.solo_job import carry_out
 from tests.support.fakes.two_sides import fill, held, put_in_parts
 from tests.support.jobs.harness import Scenario, survive
@@ -72,3 +73,19 @@ def test_copy_is_whole_when_its_runner_dies_or_sleeps_at_any_moment() -> None:
         assert at_once(held(made[cluster].target)) == COPIED
 
     assert survive(Scenario(kinds=kinds, kind=CopyKind.name, arguments=ARGUMENTS, check=check, nodes=2, shards=1)) > 10
+
+
+@pytest.mark.parametrize("kind", [Corrupt, Unavailable])
+async def test_copy_goes_on_past_an_object_whose_blocks_are_lost(monkeypatch, kind) -> None:
+    here, read = Here(ManualClock()), OwnBucket.open
+
+    async def open_unless_lost(bucket, key, **more):
+        if key == "in/a":
+            raise kind("blocks.unreadable", "only 0 of 1 required fragments are available")
+        return await read(bucket, key, **more)
+
+    monkeypatch.setattr(OwnBucket, "open", open_unless_lost)
+    with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'a'"):
+        await carry_out(here.kind, ARGUMENTS)
+    assert await held(here.target) == {"out/a": b"9", "out/d/b": b"2", "out/other": b"8"}
+    assert [(entry.key, entry.kind) for entry in await list_all(here.kind, ARGUMENTS)] == [("a", "differs")]

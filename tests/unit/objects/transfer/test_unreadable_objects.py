@@ -6,21 +6,18 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import JobId
 from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
 from dwd.objects.transfer import differences, lookup
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.transfer.mirror_job import prune_target
-from dwd.objects.transfer.own_bucket import OwnBucket
 from tests.support.fakes.cloud import serve_cloud
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.mirror_site import PAIR, list_all
 from tests.support.fakes.solo_job import SoloJob, carry_out
 from tests.support.fakes.two_sides import TwoSides, fill, held
-from tests.unit.objects.transfer.test_copy_job import ARGUMENTS as COPY_ARGUMENTS
-from tests.unit.objects.transfer.test_copy_job import Here
 
 BROKEN = Unavailable("remote.internal_error", "the server returned InternalError")
 
@@ -76,22 +73,6 @@ async def test_good_copy_stays_when_its_replacement_is_damaged(sides, monkeypatc
         with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'k'"):
             await carry_out(ImportKind(sides), {**PAIR, "replace": "all"})
     assert await held(sides.near) == {"k": b"good", "z": b"fine"}
-
-
-@pytest.mark.parametrize("kind", [Corrupt, Unavailable])
-async def test_copy_goes_on_past_an_object_whose_blocks_are_lost(monkeypatch, kind) -> None:
-    here, read = Here(ManualClock()), OwnBucket.open
-
-    async def open_unless_lost(bucket, key, **more):
-        if key == "in/a":
-            raise kind("blocks.unreadable", "only 0 of 1 required fragments are available")
-        return await read(bucket, key, **more)
-
-    monkeypatch.setattr(OwnBucket, "open", open_unless_lost)
-    with pytest.raises(Conflict, match="1 of 2 objects were not copied: 'a'"):
-        await carry_out(here.kind, COPY_ARGUMENTS)
-    assert await held(here.target) == {"out/a": b"9", "out/d/b": b"2", "out/other": b"8"}
-    assert [(entry.key, entry.kind) for entry in await list_all(here.kind, COPY_ARGUMENTS)] == [("a", "differs")]
 
 
 @pytest.mark.parametrize(("copied", "pending"), [(0, 10), (3, 1)])
