@@ -59,7 +59,7 @@ READ = """
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
     sql history; sql query; sql running; sql table list; sql table show; sql usage;
     topology autopilot; topology goals; topology tree;
-    backup proof; worker gateways; worker list;
+    backup missing; backup proof; worker gateways; worker list;
     dev link show; failover history; region accounts; region health; region list; region show;
     cluster tier show; settings explain; settings get; settings history; settings list;
     bucket mirrors; object neighbours; object locate; object versions;
