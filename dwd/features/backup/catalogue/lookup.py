@@ -17,7 +17,7 @@ from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends, is_archive_pruned
 from dwd.features.backup.repository.chain import read_end_markers
-from dwd.features.backup.repository.core.values import Manifest
+from dwd.features.backup.repository.core.values import Manifest, parse_path_number
 from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import FORMAT_2_VERSION, Repository, open_repository, read_config
@@ -146,9 +146,19 @@ async def read_written_stamps(dr: DrContext, repo: str, reader: Reader) -> dict[
     cuts = {record.value.policy: record.value.cut async for record in runs(dr, repo).each()}
     for policy, last in {manifest.policy: manifest for manifest in await reader.manifests()}.items():
         ends = filter(None, (marked.get(policy), *archive_ends(shipped, policy)))
-        first_hold = last.hold + await is_archive_pruned(repository, last)  # an archive that was pruned is no loss
+        first_hold = last.hold + await _is_pruned_for_good(repository, last)
         written[last] = Stamp(max([cuts.get(policy, 0), *(end.stamp for end in ends if end.hold >= first_hold)]))
     return written
+
+
+async def _is_pruned_for_good(repository: Repository, last: Manifest) -> bool:
+    """Returns whether the changes after a policy's last backup were given up, so that their absence is no loss.
+
+    A prune keeps the archive of the newest backup. So a later backup existed, which is lost unless it left a stub.
+    """
+    if not await is_archive_pruned(repository, last):
+        return False
+    return any([parse_path_number(file.path) > last.number async for file in repository.target.files("stubs/")])
 
 
 async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> list[str]:
