@@ -14,6 +14,7 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policies import require_policy
+from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.catalogue.reservations import require_free_location
@@ -98,6 +99,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         for recipient in request.remove:
             await repository.remove_recipient(recipient)
             _log.info("recipient removed", repo=request.name, recipient=recipient, by=str(peer_of(context)))
+        if request.add or request.add_escrows or request.remove:
+            await repo_lock.note_config(self._dr, request.name, repository.config.generation)
         return await self._describe_repository(request.name, repository)
 
     async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:

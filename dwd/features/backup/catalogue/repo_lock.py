@@ -89,6 +89,8 @@ class RepoLock:
     pending: tuple[PendingSegment, ...] = ()
     kept: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Maps a policy to the trees of its unfinished backups. Prunes keep them, even after their job has ended."""
+    config_generation: int = 0
+    """The configuration that a prune or a change of recipients wrote last, to detect its loss."""
 
 
 @dataclass(slots=True)
@@ -294,6 +296,11 @@ async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: With
         return replace(lock, owed=owed)
 
     await _update_lock(dr, repo, set_withdrawal, fence=job.fence)
+
+
+async def note_config(dr: DrContext, repo: str, generation: int) -> None:
+    """Records the generation of a configuration that has just been written."""
+    await _update_lock(dr, repo, lambda lock: replace(lock, config_generation=generation))
 
 
 async def clear_deferred_markers(dr: DrContext, repo: str, generation: int) -> None:

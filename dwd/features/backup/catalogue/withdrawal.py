@@ -52,6 +52,7 @@ async def finish_pending_prune(dr: DrContext, repo: str, repository: Repository)
         await write_removal_markers(repository, owed)
         with suppress(Conflict):  # another writer has just made the next generation
             await repository.start_generation(dr.cluster)
+            await repo_lock.note_config(dr, repo, repository.config.generation)
         await repo_lock.clear_deferred_markers(dr, repo, record.value.generation)
 
 

@@ -277,6 +277,7 @@ class PruneKind:
             await process_in_batches(list(filter(_is_pack, swept)), mark_for_deletion, job.report)
         if doomed:
             await repository.start_generation(self._dr.cluster)
+            await repo_lock.note_config(self._dr, job.arguments["repo"], repository.config.generation)
 
 
 async def _try_write_markers(job: RunningJob, repository: Repository, what: Withdrawal) -> bool:

@@ -45,7 +45,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, find_incomplete_backups
 from dwd.features.backup.repository.core.damage import MISSING
-from dwd.features.backup.repository.core.values import parse_path_number
+from dwd.features.backup.repository.core.values import numbered_path, parse_path_number
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
@@ -172,6 +172,7 @@ class _Verification:
         dr, deep = self._dr, self._is_deep
         await self._heartbeat_or_time_out()
         await repo_lock.acquire_shared(dr, self._repo, self._job)
+        generation = (await repo_lock.read_claims(dr, self._repo)).config_generation  # first, as it may grow
         repository = await open_named_repo(dr, self._repo)
         scan = RepoScan(repository, self._heartbeat_or_time_out)
         chain = await scan.scan_all(
@@ -181,6 +182,8 @@ class _Verification:
             await scan.compare_sizes()
             await self._recheck_known_damage(scan)
         self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
+        if repository.config.generation < generation:
+            self._listed.insert(0, _describe_lost_config(self._repo, generation))
         self._damaged_file = next(reversed(scan.findings), "")
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
@@ -288,6 +291,13 @@ class _Verification:
             cursor = self._cursor
             where = f"after {cursor.after}" if cursor.after else "in the catalog"
             raise DeadlineExceeded("backup.timed_out", f"timed out {where}; {cursor.trouble}".removesuffix("; "))
+
+
+def _describe_lost_config(repo: str, generation: int) -> str:
+    return (
+        f"{numbered_path('config', generation)} is missing from the repository, so earlier recipients apply; "
+        f"check them with `dwctl backup repo show {repo}`, and add one again to write a new configuration"
+    )
 
 
 def _describe_share(read_bytes: int, total_bytes: int) -> str:

@@ -10,6 +10,7 @@ import pytest
 from dwd.features.backup.catalogue.entries import repos
 from dwd.features.backup.maintenance import verify_job
 from dwd.features.backup.repository import repository, sizes
+from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.unit.features.backup.maintenance.conftest import BUCKET, USER, Keep, flip, soon
 
@@ -129,3 +130,14 @@ async def test_sampled_damage_is_reported_until_the_file_is_intact(keep: Keep, s
     flip(pack)
     await keep.done("backup.verify", repo="r")
     assert not (await keep.call("ShowRepository")).alarms
+
+
+async def test_lost_newest_configuration_is_reported_until_another_is_written(keep: Keep) -> None:
+    await keep.back_up("a")
+    recipient = new_identity().recipient
+    await keep.call("ChangeRecipients", add=[recipient])
+    await keep.done("backup.verify", repo="r")
+    (newest := keep.files("config")[-1]).unlink()
+    assert f"config/{newest.name} is missing" in await keep.failed("backup.verify")
+    await keep.call("ChangeRecipients", add=[recipient])
+    await keep.done("backup.verify", repo="r")
