@@ -28,10 +28,18 @@ from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.restore_site import Site, kinds_of
 from tests.support.sampling import by_form
 
+SLOW_SEEDS = (0, 1, 11, 108, 131)
+"""The seeds that `make slow` runs. 108 deletes the newest manifest after a prune, and 131 the newest configuration."""
+
 
 def list_seeds() -> list[object]:
     first, _, last = os.environ.get("DAMAGE_SEEDS", by_form(short="0-19", long="0-199")).partition("-")
-    return [pytest.param(seed, marks=pytest.mark.campaign) for seed in range(int(first), int(last or first) + 1)]
+    seeds = range(int(first), int(last or first) + 1)
+    campaign = [pytest.param(seed, marks=pytest.mark.campaign) for seed in seeds]
+    if "DAMAGE_SEEDS" in os.environ:
+        return list(campaign)
+    slow = [pytest.param(seed, marks=pytest.mark.slow) for seed in SLOW_SEEDS]
+    return [*slow, *(param for seed, param in zip(seeds, campaign, strict=True) if seed not in SLOW_SEEDS)]
 
 
 @pytest.fixture(autouse=True)
