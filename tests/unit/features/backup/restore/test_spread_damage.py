@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import shutil
-from itertools import cycle
+from itertools import count
 
 import pytest
 from tests.unit.features.backup.restore.test_damaged_repository import (
@@ -62,12 +62,12 @@ async def test_other_nodes_report_what_they_find_missing(new, batches):
     assert len(batches.list_keys(OBJECTS)) == len(batches.list_keys(PROVE)) == len(BODIES)
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_missing_version_counts_once_when_nodes_and_the_runner_fail(new, batches, seed):
-    draws, failures = cycle(hashlib.shake_128(bytes([seed])).digest(999)), []
+@pytest.mark.parametrize("period", [4, 5, 7])
+async def test_missing_version_counts_once_when_nodes_and_the_runner_fail(new, batches, period):
+    calls, failures = count(1), []
 
     async def fail(*_):
-        if len(failures) < 25 and next(draws) < 50:
+        if len(failures) < 25 and next(calls) % period == 0:
             failures.append(1)
             raise Unavailable("rpc.unavailable", "the node is down")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from itertools import cycle
+from itertools import count
 
 import pytest
 
@@ -102,12 +102,12 @@ async def test_node_that_returns_joins_a_running_restore(site, new, batches):
     assert any(new.peers.finished[node, OBJECTS] for node in new.peers.servers)
 
 
-@pytest.mark.parametrize("seed", range(3))
-async def test_each_version_counts_once_when_nodes_and_the_runner_fail(site, new, batches, seed):
-    draws, failures = cycle(hashlib.shake_128(bytes([seed])).digest(999)), []
+@pytest.mark.parametrize("period", [4, 5, 7])
+async def test_each_version_counts_once_when_nodes_and_the_runner_fail(site, new, batches, period):
+    calls, failures = count(1), []
 
     async def fail(*_):
-        if len(failures) < 25 and next(draws) < 50:
+        if len(failures) < 25 and next(calls) % period == 0:
             failures.append(1)
             raise Unavailable("rpc.unavailable", "the node is down")
 
