@@ -39,7 +39,7 @@ OPEN_SECONDS = 10.0
 SLOW_SECONDS = 5.0
 """If an inspection took longer, those that a caller waits for list only the archive's new segments."""
 BRIEF_WAIT_SECONDS = 1.0
-_ABSENT_CODES = frozenset({"repository.none", "repository.unmounted", "repository.wrong_key"})
+_ABSENT_CODES = frozenset({"repository.none", "repository.unmounted", "repository.wrong_key", "remote.no_such_bucket"})
 _probes = Probes()
 
 

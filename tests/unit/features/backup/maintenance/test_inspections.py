@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwd.base.errors import Corrupt, Unavailable
+from dwd.base.errors import Corrupt, NotFound, Unavailable
 from dwd.base.ids import stamp_ms
 from dwd.features.backup import doctor
 from dwd.features.backup.api import backups
@@ -178,3 +178,13 @@ async def test_node_without_the_mount_reports_what_another_node_sees(keep: Keep,
     assert not (await read_status(keep)).alarms
     answer = replace(answer, condition=Condition.ABSENT, problem="not here either")
     assert "no repository found" in (await read_status(keep)).target_damage
+
+
+async def test_deleted_bucket_of_a_repository_is_a_loss(keep: Keep, monkeypatch) -> None:
+    async def refuse(*_arguments, **_options):
+        raise NotFound("remote.no_such_bucket", "the bucket does not exist")
+
+    await keep.back_up("a")
+    monkeypatch.setattr(inspector, "open_named_repo", refuse)
+    status = await read_status(keep)
+    assert ("was gone or replaced" in status.target_damage, status.HasField("rpo_seconds")) == (True, False)
