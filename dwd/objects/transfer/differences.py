@@ -19,7 +19,7 @@ from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer, read_source_etag
 from dwd.objects.transfer.core.differences import Difference, DifferenceKind
-from dwd.objects.transfer.core.target_history import TargetHistory
+from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -162,12 +162,13 @@ class ObjectComparison:
         return kind if source is None else await self._allow_for_import(kind, target)
 
     async def _allow_for_import(self, kind: DifferenceKind, target: RemoteObject) -> DifferenceKind | None:
-        """Corrects the kind of a foreign write if the source's object was itself imported."""
+        """Corrects the kind of a foreign write if the source's object was itself brought back from the target."""
         if (source := await self._source.find(target.key)) is None:
             return kind
         if compare_head(target, source) is SyncAction.SAME:
             return DifferenceKind.DIFFERS  # it was brought back, and only its ETag changed on the way
-        return DifferenceKind.OVERWRITTEN_THERE if read_source_etag(source) == source.etag else kind
+        is_brought_back = read_source_etag(source) == source.etag and read_mark(source) is not None
+        return DifferenceKind.OVERWRITTEN_THERE if is_brought_back else kind
 
     def _judge_own(self, source: RemoteObject | None) -> DifferenceKind | None:
         if source is not None:

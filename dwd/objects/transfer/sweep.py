@@ -92,6 +92,8 @@ class Sweep:
     """
 
     noun = "object"
+    marks_copies = False
+    """Whether copies get a mirror's mark even without `check`."""
     extra_failures = 0
     """How many failures of the last `run` concern something that only the target has."""
 
@@ -131,9 +133,8 @@ class Sweep:
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._check = check
-        self._copier = Copier(
-            source, target, passing=self._count_and_throttle, uploads=self._uploads, marks=check is not None
-        )
+        marks = self.marks_copies or check is not None
+        self._copier = Copier(source, target, passing=self._count_and_throttle, uploads=self._uploads, marks=marks)
         self._passed = self._page_bytes = 0
         """The current page's transferred and total bytes."""
 

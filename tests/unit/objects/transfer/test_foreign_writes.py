@@ -9,6 +9,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unavailable
 from dwd.features.alerting.signals.control import mirror_gauges
+from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.progress import decode_status
 from dwd.objects.transfer.mirror_job import MirrorKind
 from dwd.objects.transfer.mirror_records import MARKS_VERSION
@@ -117,6 +118,27 @@ async def test_key_changed_on_both_sides_is_replaced_only_on_request() -> None:
     assert (await resume(site), (await held(site.source))["a"]) == (True, b"late")
     await site.bring_back(replace="all")
     assert (await resume(site), (await held(site.source))["a"]) == (False, b"them")
+
+
+async def test_unmirrored_copy_of_an_imported_object_is_not_replaced() -> None:
+    site = await start_in_sync()
+    await site.write(site.source, {"imported": b"late"})
+    headers = build_copy_headers(await site.source.find("imported"), modified_unix_ms=0)
+    await site.write(site.source, {"a": b"late"}, headers=headers)  # as a client's CopyObject does
+    await site.write(site.target, {"a": b"them"})
+    assert await resume(site)
+    assert (await site.differences())["a"] == "changed_both"
+    await site.bring_back()
+    assert (await held(site.source))["a"] == b"late"
+
+
+async def test_object_that_others_wrote_again_after_its_import_is_imported_again() -> None:
+    site = await start_in_sync()
+    for content in (b"them", b"more"):
+        await site.write(site.target, {"a": content})
+        assert await resume(site)
+        await site.bring_back()
+        assert (await held(site.source))["a"] == content
 
 
 async def test_foreign_writes_are_not_imported_without_a_paused_mirror() -> None:
