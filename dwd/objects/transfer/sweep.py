@@ -10,6 +10,7 @@ because a page may take hours to copy, and another node may take over the job.
 from __future__ import annotations
 
 import asyncio
+import heapq
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import aclosing, nullcontext
 from dataclasses import replace
@@ -54,6 +55,8 @@ TROUBLES_MAX = 10_000
 """The most unreadable objects that a sweep remembers. Further ones are tried again in each `run`."""
 SAMPLES = 3
 """How many objects that were copied before must be unreadable now, to prove an outage of the source."""
+WITNESSES_MAX = 32
+"""How many objects from all over the source are tried as well. One that is served disproves an outage."""
 OUTAGE_FAILURES_MIN = 10
 """How many failures count as an outage of the source, if no object at all could be copied."""
 _OBJECT_ERRORS = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
@@ -130,6 +133,8 @@ class Sweep:
         """
         self._temporary_error: DwError | None = None
         """The last retryable error for which an object was skipped."""
+        self._witnesses: list[RemoteObject] = []
+        """Some source objects that did not fail."""
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._check = check
@@ -170,10 +175,16 @@ class Sweep:
         copied = [copy for copy in copies if compare_listed(copy, originals.get(copy.key)) is SyncAction.SAME]
         if len(copied) < SAMPLES:
             return None
-        for sample in copied[:: len(copied) // SAMPLES]:
-            if await self._is_served(sample):
-                return None
-        return error
+        is_served = False
+
+        async def try_sample(sample: RemoteObject) -> None:
+            nonlocal is_served
+            if not is_served and await self._is_served(sample):
+                is_served = True
+
+        samples = {sample.key: sample for sample in (*copied[:: len(copied) // SAMPLES], *self._witnesses)}
+        await self._window.run(samples.values(), try_sample)
+        return None if is_served else error
 
     async def _is_served(self, entry: RemoteObject) -> bool:
         """Returns whether the source gives a final answer to a request for the object's first byte."""
@@ -226,6 +237,7 @@ class Sweep:
         ]
         copied = [entry for entry in page if entry.key in sent and entry.key not in lost]
         present = [entry for entry in page if entry.key not in absent or entry.key in listed]
+        self._add_witnesses(present, {failure.key for failure in failures})
         self._told = tuple(self._uploads.values())
         self.tally = replace(
             self.tally.with_failures(failures).with_uploads(self._told),
@@ -238,6 +250,11 @@ class Sweep:
             copied_bytes=self.tally.copied_bytes + sum(entry.size for entry in copied),
         )
         await self._report_page()
+
+    def _add_witnesses(self, page: Sequence[RemoteObject], failed: set[str]) -> None:
+        """Keeps the objects with the lowest hashes of their keys, which are spread evenly over the source."""
+        entries = {entry.key: entry for entry in (*self._witnesses, *page) if entry.size and entry.key not in failed}
+        self._witnesses = [entries[key] for key in heapq.nsmallest(WITNESSES_MAX, entries, key=hash)]
 
     async def _find_in_target(self, page: Sequence[RemoteObject]) -> dict[str, RemoteObject]:
         prefix, after = self._prefix, self.tally.after

@@ -97,6 +97,16 @@ async def test_many_damaged_objects_are_no_outage_while_others_are_served(sides)
         await carry_out(ImportKind(sides), PAIR)
 
 
+async def test_repeated_import_ends_when_the_source_has_lost_most_of_what_was_copied_before(sides) -> None:
+    kind = ImportKind(sides)
+    await fill(sides.far, earlier := {f"a{number}": b"x" for number in range(10)})
+    await carry_out(kind, PAIR)
+    await fill(sides.far, {"lost": b"x", "served": b"x"})
+    sides.far.failures = {key: [BROKEN] for key in (*earlier, "lost")}
+    with pytest.raises(Conflict, match="1 of 12 objects were not copied"):
+        await carry_out(kind, PAIR)
+
+
 async def test_mirror_deletes_past_a_key_whose_lookup_fails_outside_the_listing(sides, monkeypatch) -> None:
     await fill(sides.far, {"a": b"", "damaged": b""})
     await fill(sides.near, {"damaged": b"good", "gone": b""})
