@@ -6,7 +6,7 @@
     other files    nothing records their size, so they are read
 
 Invariant: a file is reported only after reading it has failed. A stale index therefore costs requests, but raises no
-false alarm.
+false alarm. A file in an archive storage class cannot be read, so it is reported only if it is empty.
 
 A name always stands for the same size, so a process remembers each size that it has confirmed.
 """
@@ -17,7 +17,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 
-from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.errors import Conflict, Corrupt, VersionRefused
 from dwd.base.units import counted
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.keys import HEAD_2
@@ -28,6 +28,8 @@ from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.tree_files import TreeFiles
 from dwd.runtime.concurrency import for_each_concurrent
 
+ARCHIVED = "remote.archived"
+"""The error code for reading a file in an archive storage class."""
 TABLES_READ_MAX = 64
 """For more unknown packs than this, the index files are read first."""
 BODIES_HEADER_BYTES = len(HEAD_2) + 8
@@ -71,6 +73,12 @@ class SizeCheck:
             except Corrupt as error:
                 confirmed.pop(path, None)
                 errors.append(error)
+            except Conflict as error:
+                if error.code != ARCHIVED:
+                    raise
+                confirmed.pop(path, None)
+                if not listed[path]:
+                    errors.append(make_damaged_error(path, "has 0 bytes"))
 
         doubtful = [path for path, size in listed.items() if expected.get(path) != size]
         await for_each_concurrent(doubtful, read, at_once=READS_AT_ONCE)
