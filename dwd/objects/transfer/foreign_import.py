@@ -48,8 +48,8 @@ async def require_paused_mirror(records: MirrorRecords | None, pair: BucketPair)
 class ForeignWriteSweep(Sweep):
     """Copies the foreign writes from a mirror's target into its source. `sides` are the remote and the local bucket.
 
-    A key that also changed here since the mirror was last in sync is kept, unless `replaces_newer` is set. The mark tells
-    what an earlier sweep brought back from such a change.
+    A key that also changed here since the mirror was last in sync is kept, unless `replaces_newer` is set. The mark
+    tells what an earlier sweep brought back from such a change.
     """
 
     marks_copies = True
