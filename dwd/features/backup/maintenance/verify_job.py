@@ -19,6 +19,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.errors import (
+    Conflict,
     Corrupt,
     DeadlineExceeded,
     DwError,
@@ -49,6 +50,7 @@ from dwd.features.backup.repository.core.values import numbered_path, parse_path
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
+from dwd.features.backup.repository.sizes import ARCHIVED
 from dwd.features.backup.repository.targets.port import OverwritingTarget
 from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.meta.core.fencing import FENCED
@@ -76,6 +78,9 @@ class Cursor:
     trouble: str = ""
     damaged_files: tuple[str, ...] = ()
     """The first NAMED_MAX files in which reading found damage."""
+    archived_files: int = 0
+    archived_bytes: int = 0
+    """The part of `read_bytes` that a sample passed over, because it is in an archive storage class."""
 
 
 class BackupVerifyKind:
@@ -199,7 +204,10 @@ class _Verification:
             budget = VERIFY_BUDGET.effective_value(dr.meta.view.topology())
             await self._job.report(total=min(size, budget))
             await self._verify_contents(repository, scan, self._iter_sample(scan, budget))
-            summary += f", all sizes compared, {_describe_share(self._cursor.read_bytes, size)}"
+            read_bytes = self._cursor.read_bytes - self._cursor.archived_bytes
+            summary += f", all sizes compared, {_describe_share(read_bytes, size)}"
+            if archived := self._cursor.archived_files:
+                summary += f", {counted(archived, 'file')} in an archive storage class not read"
         if scan.findings and not await repository.target.exists(RESERVE):
             gone = [
                 parse_path_number(str(error.fields.get("file", ""))) for error in chain.damage if error.code == MISSING
@@ -273,6 +281,11 @@ class _Verification:
                 if owned:
                     with suppress(*_UNWRITABLE):
                         await repository.mark_unusable(file.path)
+            except Conflict as error:
+                if self._is_deep or error.code != ARCHIVED:
+                    raise
+                count, size = cursor.archived_files + 1, cursor.archived_bytes + file.size
+                cursor = replace(cursor, archived_files=count, archived_bytes=size)
             else:
                 if file.path in clearable:
                     with suppress(*_UNWRITABLE):
