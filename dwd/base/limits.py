@@ -14,6 +14,8 @@ INLINE_BYTES_DEFAULT = 16 * KIB
 INLINE_BYTES_MAX = 256 * KIB
 BUNDLED_BYTES_MAX = 1 * MIB
 """Objects up to this size may be bundled: stored together with other objects in one block."""
+LIST_PART_ENTRIES_MAX, LIST_PART_BYTES_MAX = 8_192, 384 * KIB
+"""The most entries, and bytes of their names, in one uploaded part of a list for `dwctl restore --only`."""
 BLOCK_BYTES = 4 * MIB
 """Objects are cut into blocks of this size; the last one is shorter."""
 PACKED_BLOCK_BYTES_MAX = BLOCK_BYTES + 4 * KIB

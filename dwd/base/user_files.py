@@ -14,6 +14,7 @@ import errno
 import io
 import re
 import sys
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import BinaryIO
@@ -55,6 +56,24 @@ def read_bytes(source: Source, *, bytes_max: int = BYTES_MAX) -> bytes:
 def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
     """Returns the text with Unix line ends."""
     return _normalize_newlines(decode(read_bytes(source, bytes_max=bytes_max)))
+
+
+def iter_text(source: Source) -> Iterator[str]:
+    """Yields the text of a file of any size in pieces, with Unix line ends. A byte order mark is left in."""
+    with _open_source(source) as stream:
+        content = stream.read(BYTES_MAX)
+        encoding, line = _detect_encoding(content), 1
+        decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(), translate=True)
+        while True:
+            try:
+                text = decoder.decode(content, final=not content)
+            except UnicodeDecodeError as error:
+                line += _normalize_newlines(error.object[: error.start].decode(encoding, "ignore")).count("\n")
+                raise _make_encoding_error(line, encoding) from None
+            yield text
+            if not content:
+                return
+            content, line = stream.read(BYTES_MAX), line + text.count("\n")
 
 
 def read_keys(source: Source, *, required: bool = False) -> bytes:
@@ -110,8 +129,11 @@ def decode(content: bytes) -> str:
             return valid_text.lstrip(_BYTE_ORDER_MARK).removesuffix(_END_OF_FILE)
     except UnicodeDecodeError as error:
         valid_text = content[: error.start].decode(encoding)
-    line = _normalize_newlines(valid_text).count("\n") + 1
-    raise OSError(errno.EILSEQ, f"line {line} is not valid {encoding[:6].upper()}; save the file as UTF-8")
+    raise _make_encoding_error(_normalize_newlines(valid_text).count("\n") + 1, encoding)
+
+
+def _make_encoding_error(line: int, encoding: str) -> OSError:
+    return OSError(errno.EILSEQ, f"line {line} is not valid {encoding[:6].upper()}; save the file as UTF-8")
 
 
 def _open_source(source: Source) -> AbstractContextManager[BinaryIO]:
