@@ -38,6 +38,7 @@ RUNBOOK_CHECKS = _gate(22, "Stored runbooks are dry-run on a schedule.")
 VERIFY_BUDGET = _gate(22, "How much content the daily verification of backups reads can be set.")
 TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 RESTORE_PACING = _gate(22, "A restore can have a bandwidth limit and take named buckets first, and records its speed.")
+SELECTIVE_RESTORES = _gate(22, "A restore can take only listed or damaged versions.")
 
 # Series 1.4
 APPROVAL_DELAY = _gate(21, "Operations that remove protection can wait for an approval.")

@@ -122,7 +122,7 @@ def _print_summary(sink: Output, listing: _Listing, *, is_supposed: bool) -> Non
     counts, request = listing.counts, listing.request
     if sink.form in DOCUMENTS:
         facts = {**counts, "pages": request.pages, "complete": not listing.gaps, "notes": list(listing.notes)}
-        sys.stderr.write(forms.json_line({"summary": facts}) + "\n")
+        print_stderr(forms.json_line({"summary": facts}) + "\n")
         return
     lines = [
         (

@@ -60,7 +60,7 @@ Layouts/PlanLayout Layouts/SetLayoutAutomatic Ldap/TestLdap Lifecycle/SetQuota L
 Monitor/RemoveAllowance Monitor/Unlock Operators/RenewOperator RegionUpgrades/AllowRegionUpgrade
 RegionUpgrades/ApproveRegionWeight RegionUpgrades/WithdrawFromRegionUpgrade Regions/BelieveRoster Regions/InitRegion
 Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository Repositories/UnlockRepository
-Restores/ThrottleRestore
+Restores/ExtendVersionList Restores/ThrottleRestore
 Runbooks/AbandonRunbookScript Runbooks/AnswerRunbookStep Runbooks/ApproveRunbookStep Runbooks/ClaimRunbookScript
 Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/ReportRunbookScript Siem/TestSink Slos/ApplyObjectives
 Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken Topology/SetMaintenance

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import TypeVar
 
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.clock import Clock
+from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
@@ -19,10 +21,15 @@ from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.context import Context
+from dwd.objects.damaged_versions import DamageScan
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime import lazy
 
 V = TypeVar("V")
+
+
+def _refuse_damage_scan(**_: object) -> DamageScan:
+    raise InvariantViolation("this context cannot examine devices")
 
 
 @frozen
@@ -43,6 +50,8 @@ class DrContext:
     local: frozenset[str] = frozenset()
     """The names of the settings that apply only to this cluster."""
     jobs: JobStore
+    make_damage_scan: Callable[..., DamageScan] = _refuse_damage_scan
+    """Takes the keyword arguments of `DamageScan`."""
     inspections: Inspections = field(default_factory=Inspections, compare=False)
 
     @property
@@ -76,6 +85,9 @@ def dr_context(context: FeatureContext) -> DrContext:
         scratch=context.paths.scratch,
         own_directories=(context.paths.data, context.paths.identity, *context.device_paths),
         jobs=context.jobs,
+        make_damage_scan=lambda **options: DamageScan(
+            context.regions.objects, context.healing.recount, context.topology, **options
+        ),
         inspections=Inspections(ask_node=partial(_ask_node, context)),
     )
 

@@ -7,7 +7,7 @@ from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_r
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.backup.settings import VERIFY_BUDGET
-from dwd.features.backup.usage import has_restores, starts_from_backup
+from dwd.features.backup.usage import has_restores, needs_sweeping, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.net.middleware.request import Effect
 from dwd.runtime.pacing import PACE_FULL
@@ -63,6 +63,7 @@ FEATURE = Feature(
             access={
                 "GetRestore": READ,
                 "ListMissingVersions": Access(roles=ADMINS, effect=Effect.LIST),
+                "ExtendVersionList": ADMIN,
                 "ThrottleRestore": ADMIN,
                 "ProbeForRestore": NODES_ONLY,
                 "RestoreSlice": NODES_ONLY,
@@ -86,7 +87,7 @@ FEATURE = Feature(
         WorkerSpec("backup.holds", _WORKERS, when=has_records("backup.track", "backup.deleted_key")),
         WorkerSpec("backup.watch", _WORKERS, when=has_records("backup.policy")),
         WorkerSpec("backup.verdicts", _WORKERS, when=has_records("backup.repo")),
-        WorkerSpec("restore.sweep", _WORKERS, when=has_restores),
+        WorkerSpec("restore.sweep", _WORKERS, when=needs_sweeping),
         WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", exists=starts_from_backup),
     ),
     extensions=(
@@ -102,5 +103,7 @@ FEATURE = Feature(
         ALERT_RULES.add("dwd.features.backup.alerts:SECTIONS"),
     ),
     audited_fields="add add_escrows backup bandwidth cron escrows location recipients remove repo work",
-    audited_arguments="bandwidth connect depth discard first forget fresh hold overwrite prefix_map rpo target",
+    audited_arguments=(
+        "bandwidth connect damaged depth discard first forget fresh hold only overwrite pages prefix_map rpo target"
+    ),
 )

@@ -37,6 +37,10 @@ KINDS = (
         },
     ),
     Kind(
+        name="restore_lists",
+        records=dict.fromkeys(("restore.list", "restore.list_key", "restore.list_part"), TEMPORARY),
+    ),
+    Kind(
         name="restores",
         records={
             PAUSED: Saved("paused record"),

@@ -17,6 +17,10 @@ def is_restore_running(context: Any) -> bool:
     return bool(jobs) and any(job.kind == "backup.restore" for job in jobs)
 
 
+def needs_sweeping(context: Any) -> bool:
+    return has_restores(context) or has_records("restore.list")(context)
+
+
 def has_restores(context: Any) -> bool:
     """Returns whether a restore is running, pending, unfinished or incomplete.
 

@@ -393,6 +393,10 @@ class AdminMethods(ABC):
         'Streams the evidence for a period as a signed zip file. Errors: InvalidArgument, Busy, Unavailable.\n\nframeworks: The frameworks to report on. Empty means all.\n\nfrom_unix_ms: The start of the period. 0 means 90 days before the end.\n\nto_unix_ms: The end of the period. 0 or a future time means now.'
         return self._call('attestation', 'Attestation', 'ExportEvidence', {'frameworks': frameworks, 'from_unix_ms': from_unix_ms, 'to_unix_ms': to_unix_ms}, changing=True)
 
+    def extend_version_list(self, *, previous: str | None = None, versions: Iterable[restores_pb2.ListedVersion | dict[str, Any]] | None = None, ranges: Iterable[restores_pb2.ListedRange | dict[str, Any]] | None = None) -> restores_pb2.ExtendVersionListReply:
+        "Uploads a part of a list of versions, for the argument `only` of a restore. A list is kept for a day. Errors: InvalidArgument, NotFound (the list has expired), NoSpace.\n\nprevious: The ID from the previous part's response. It is empty for the first part.\n\nversions: At most 8,192 entries with 384 KiB of text. All parts together are sorted by bucket, key and version.\n\nranges: Only the first part can have ranges."
+        return self._call('restores', 'Restores', 'ExtendVersionList', {'previous': previous, 'versions': versions, 'ranges': ranges}, changing=True)
+
     def flush_backup_policy(self, *, name: str | None = None) -> backups_pb2.BackupPolicyInfo:
         'Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors: NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds, or the target cannot be read), Corrupt (the target lacks files of the newest backup or its archive).'
         return self._call('backups', 'Backups', 'FlushBackupPolicy', {'name': name}, changing=True)

@@ -10,9 +10,11 @@ from typing import Annotated, Any
 
 import typer
 
+from dwctl import version_files
 from dwctl.jobs import DryRunFlag, ForceFirstJobFlags, JobOptions, WaitFlag, run_job
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
+from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_bytes
 
 KIND = "backup.restore"
@@ -26,6 +28,18 @@ FirstOption = Annotated[
     list[str] | None, typer.Option(metavar="BUCKET", help="Restore this bucket before the others; repeat for more.")
 ]
 BandwidthOption = Annotated[str, typer.Option(help="Bytes per second of all nodes together, such as 50MiB.")]
+OnlyOption = Annotated[
+    str | None,
+    typer.Option(metavar="FILE", help="Only the versions that `heal damaged` or `backup missing` listed; - for stdin."),
+]
+AccountsFlag = Annotated[
+    bool, typer.Option("--accounts", help="Also restore users, keys, tokens and cluster settings.")
+]
+FreshFlag = Annotated[
+    bool, typer.Option("--fresh", help="Ignore an unfinished restore, so objects deleted since then are restored too.")
+]
+DamagedFlag = Annotated[bool, typer.Option("--damaged", help="Only the versions that the cluster cannot read.")]
+PagesFlag = Annotated[bool, typer.Option("--pages", help="With --damaged: read all data, to find corruption too.")]
 SeedOption = Annotated[str, typer.Option(help="Determines the keys of the sample.")]
 
 
@@ -48,19 +62,17 @@ def restore(
     instant: Annotated[
         bool, typer.Option("--instant", help="Serve reads of existing buckets from the backup during the restore.")
     ] = False,
-    accounts: Annotated[
-        bool, typer.Option("--accounts", help="Also restore users, keys, tokens and cluster settings.")
-    ] = False,
+    accounts: AccountsFlag = False,
     connect: Annotated[
         bool, typer.Option("--connect", help="Also restore remotes, lifecycle rules, notifications and access logging.")
     ] = False,
-    fresh: Annotated[
-        bool,
-        typer.Option("--fresh", help="Ignore an unfinished restore, so objects deleted since then are restored too."),
-    ] = False,
+    fresh: FreshFlag = False,
     drill: Annotated[
         bool, typer.Option("--drill", help="Do not restore access keys, access rules or compliance frameworks.")
     ] = False,
+    only: OnlyOption = None,
+    damaged: DamagedFlag = False,
+    pages: PagesFlag = False,
     sample: SampleOption = "",
     seed: SeedOption = "",
     first: FirstOption = None,
@@ -70,19 +82,12 @@ def restore(
     wait: WaitFlag = True,
 ) -> None:
     """Restore objects from a backup and verify them. Objects that clients write during the restore are kept."""
-    texts = {
-        "repo": repo,
-        "backup": backup,
-        "at": at,
-        "policy": policy,
-        "versions": versions,
-        "sample": sample,
-        "seed": seed,
-    }
+    texts = {"repo": repo, "backup": backup, "at": at, "policy": policy, "versions": versions}
     texts |= {"bucket": bucket, "prefix": prefix, "to_bucket": to_bucket, "prefix_map": prefix_map}
-    texts |= {"first": ",".join(first or ()), "bandwidth": bandwidth}
+    texts |= {"sample": sample, "seed": seed, "first": ",".join(first or ()), "bandwidth": bandwidth}
     flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
-    flags |= {"drill": drill}
+    flags |= {"drill": drill, "damaged": damaged, "pages": pages}
+    texts["only"] = "" if only is None else _upload_list(client, only)
     arguments = {name: text for name, text in texts.items() if text} | {name: "true" for name in flags if flags[name]}
     run_job(
         client,
@@ -92,6 +97,22 @@ def restore(
         JobOptions(dry_run=dry_run, yes=yes, wait=wait),
         more=lambda job: {"restore": fetch_restore_record(client, job)},
     )
+
+
+def _upload_list(client: Client, source: str) -> str:
+    """Returns the ID of the uploaded list. Raises InvalidArgument if it is empty, which must not mean everything."""
+    name = ""
+    for part in version_files.iter_parts(source):
+        request = client.restores_pb.ExtendVersionListRequest(
+            previous=name,
+            versions=[dict(zip(version_files.FIELDS, entry, strict=True)) for entry in part.versions],
+            ranges=[dict(zip(version_files.RANGE_FIELDS, entry, strict=True)) for entry in part.ranges],
+        )
+        name = client.ask(client.restores.ExtendVersionList, request).id
+    if not name:
+        message = "the list names no version, so there is nothing to restore"
+        raise InvalidArgument("restore.list", message, hint="`dwctl heal damaged > FILE` makes a list")
+    return name
 
 
 def throttle(

@@ -13,6 +13,7 @@ from dwd.features.backup.restore.attempts import set_bandwidth
 from dwd.features.backup.restore.core.spec import format_stamp_time, parse_bandwidth
 from dwd.features.backup.restore.history import Proof, read_restore_record
 from dwd.features.backup.restore.missing import list_missing
+from dwd.features.backup.restore.version_lists import ListedRange, ListedVersion, extend_list
 from dwd.features.backup.wiring import instant_restores
 from dwd.features.context import FeatureContext
 from dwd.pb.admin.v1 import restores_pb2 as pb
@@ -24,6 +25,13 @@ Context = grpc.aio.ServicerContext[Any, Any]
 class RestoresServicer(restores_pb2_grpc.RestoresServicer):
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._dr = context, dr_context(context)
+
+    async def ExtendVersionList(
+        self, request: pb.ExtendVersionListRequest, context: Context
+    ) -> pb.ExtendVersionListReply:
+        versions = [ListedVersion(each.bucket, each.key, each.version) for each in request.versions]
+        ranges = [ListedRange(each.bucket, each.key, each.last_bucket, each.last_key) for each in request.ranges]
+        return pb.ExtendVersionListReply(id=await extend_list(self._dr, request.previous, versions, ranges))
 
     async def ThrottleRestore(self, request: pb.ThrottleRestoreRequest, context: Context) -> pb.ThrottleRestoreReply:
         job, rate = parse_job_name(request.job), parse_bandwidth(request.bandwidth)

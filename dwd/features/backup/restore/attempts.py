@@ -23,6 +23,7 @@ from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, parse_spec
 from dwd.features.backup.restore.core.spec import KIND as JOB_KIND
 from dwd.features.backup.restore.history import Earlier, read_restore_record, restorations
+from dwd.features.backup.restore.version_lists import expire_lists
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
@@ -206,9 +207,12 @@ class AttemptSweeper:
         self._dr = dr
 
     async def work(self) -> Progress:
-        """On the leader, closes the trackers of ended jobs, and limits and expires unfinished restores."""
+        """On the leader, closes the trackers of ended jobs, and limits and expires unfinished restores and lists."""
         dr = self._dr
-        if not dr.meta.leads(CONTROL_GROUP) or not dr.meta.view.has_records(KIND):
+        if not dr.meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        await expire_lists(dr)
+        if not dr.meta.view.has_records(KIND):
             return Progress.IDLE
         restores: dict[JobId, list[Attempt]] = {}
         for record in [record async for record in _attempts(dr).each()]:

@@ -82,7 +82,7 @@ class InstantRestores:
                 VersionChoice.ALL,
                 VersionChoice.LATEST,
             }
-            if not reads_through or not spec.target.covers(row.name, key):
+            if not reads_through or spec.is_selective or not spec.target.covers(row.name, key):
                 continue
             own = await self._dr.meta.read(HeadObject(bucket=row.name, key=key, version=version), deadline=deadline)
             if own.object and (row.versioning is Versioning.OFF or version not in {CURRENT, LATEST}):

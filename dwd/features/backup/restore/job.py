@@ -46,6 +46,7 @@ from dwd.features.backup.restore.progress import clear_pending_state, manual_ste
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.restore.version_lists import require_selective_restores
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.restore.commands import CloseVigil
@@ -87,6 +88,8 @@ class RestoreKind:
         spec, view = parse_spec(arguments), None
         if spec.sample:
             require_samples(self._dr)
+        if arguments.keys() & {"only", "damaged", "pages"}:
+            require_selective_restores(self._dr)
         if arguments.keys() & {"bandwidth", "first"}:
             attempts.require_pacing(self._dr, "a restore with --bandwidth or --first")
         try:
@@ -251,13 +254,14 @@ class RestoreKind:
         view = await requested_view(reader := await self._sources.reader(spec.repo), spec)
         manifest = view.manifest
         entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
+        entire = entire and spec.reads_all_names
         record = Restoration(
             job=job.id,
             repo=spec.repo,
             backup=manifest.id,
             recovered=view.stamp,
             started=(await dr.jobs.get(job.id, deadline=dr.deadline())).created,
-            manifest_root=manifest.content_root if entire and not spec.sample and view.stamp == manifest.cut else "",
+            manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
             accounts=spec.accounts and not spec.scope.bucket,
             earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
             sample=job.arguments.get("sample", ""),

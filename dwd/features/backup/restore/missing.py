@@ -97,6 +97,8 @@ async def _find_missing(source: Source, record: Restoration, batch: Sequence[Ite
 
     async def check(entry: tuple[Item, InspectedVersion, InspectedVersion]) -> MissingEntry | None:
         item, state, latest = entry
+        if item.absence:
+            return describe_version(item.saved, item.absence)._replace(version=item.listed_as)
         is_lacking = state.content is None or (source.spec.overwrite and _is_hidden(item, latest, record))
         if not is_lacking and not (may_be_unreadable and not await _is_readable(source, item, state)):
             return None

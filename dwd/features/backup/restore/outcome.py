@@ -12,7 +12,7 @@ from dwd.features.backup.catalogue.lookup import advise_on_repo, read_written_st
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.features.backup.repository.salvage.view import SalvageView
-from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
+from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.history import (
     Incomplete,
     Proof,
@@ -48,6 +48,8 @@ async def describe_lost_changes(dr: DrContext, spec: RestoreSpec, reader: Salvag
 
 async def update_status(dr: DrContext, fence: Fence, record: Restoration, proof: Proof, spec: RestoreSpec) -> None:
     """Records an incomplete restore, and removes those whose whole scope this restore has gone through again."""
+    if spec.is_selective:  # it covers no scope, and the status reports the unreadable blocks that it leaves
+        return
     earlier = [record.value async for record in incomplete_restores(dr).each()]
     periods = (
         *(period for entry in earlier for period in entry.without_settings),
@@ -79,7 +81,7 @@ async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec) -> 
 def is_covered(entry: Incomplete, spec: RestoreSpec) -> bool:
     """Returns whether a restore goes through all that an incomplete one went through, or accepts its loss."""
     has_versions = entry.only_latest or spec.versions is not VersionChoice.LATEST
-    return has_versions and spec.target.covers(entry.target.bucket, entry.target.prefix)
+    return has_versions and not spec.is_selective and spec.target.covers(entry.target.bucket, entry.target.prefix)
 
 
 def describe_incomplete_restores(dr: DrContext) -> Iterator[str]:
@@ -110,7 +112,9 @@ async def make_incomplete_error(dr: DrContext, record: Restoration, proof: Proof
     if proof.missing:
         such = f", such as {', '.join(damage.names)}" if damage.names else ""
         parts.append(f"damaged in the repository: {proof.missing:,}{such}")
-    if proof.unsaved:
+    if proof.unsaved and parse_spec(record.arguments).is_selective:
+        parts.append(f"not in backup {record.backup}: {proof.unsaved:,}")
+    elif proof.unsaved:
         parts.append(f"unreadable at backup time: {proof.unsaved:,}, such as {', '.join(proof.unsaved_names)}")
     if damage.has_lost_names:
         parts.append("in some key ranges the names are unreadable, so MORE VERSIONS MAY BE MISSING there")

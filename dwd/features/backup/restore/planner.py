@@ -40,6 +40,8 @@ from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.encryption import EncryptionMode
 
 STEPS = BEGIN, SETTINGS, OBJECTS, PROVE = ("choose the instant", "restore settings", "restore objects", "read back")
+REPAIR_STEPS = (BEGIN, SETTINGS, PROVE)
+"""The steps of a restore of damaged versions. They exist already, so it is the reading back that rewrites them."""
 SURVEY_SECONDS = 15.0
 SURVEY_VERSIONS = 500
 """How many versions a plan checks if the manifest has its totals, and the restore can meet no existing object."""
@@ -96,7 +98,7 @@ async def plan_restore(source: Source, describe_duration: DescribeDuration | Non
     is_new = all(source.dr.meta.view.bucket(spec.bucket_for(saved.name)) is None for saved in control.buckets)
     survey = await _survey_backup(source, from_manifest=is_new and _is_exactly_the_backup(source))
     empty = survey.whole and not survey.versions and not survey.unsaved and spec.versions is not VersionChoice.NONE
-    if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
+    if spec.scope.bucket and empty and not spec.damaged and (spec.scope.prefix or not control.buckets):
         message = f"nothing to restore in {_format_scope(spec.scope)} as of {format_stamp_time(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
     work = await _extrapolate_work(source, survey)
@@ -121,7 +123,8 @@ async def plan_restore(source: Source, describe_duration: DescribeDuration | Non
         warnings = (*warnings, f"{again}, unless you pass --fresh")
     total = round(work[Step.READ_BACK].bytes)
     lines = tuple(_describe_restore(spec))
-    return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
+    steps = REPAIR_STEPS if spec.only_repairs and spec.versions is not VersionChoice.NONE else STEPS
+    return JobPlan(steps=steps, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
 
 
 def require_restorable(view: ControlView, bucket: str) -> None:
@@ -139,7 +142,7 @@ def require_first_buckets(spec: RestoreSpec, control: SavedControl) -> None:
     """Raises NotFound unless the backup has the buckets that are to be restored first."""
     saved = {bucket.name for bucket in control.buckets}
     if lacking := [name for name in spec.first if name not in saved]:
-        hint = f"pass --first with some of its buckets: {join_first_few(sorted(saved)) or 'it has none'}"
+        hint = f"name some of its buckets with --first: {join_first_few(sorted(saved)) or 'it has none'}"
         raise NotFound("restore.not_in_backup", f"bucket {lacking[0][:80]!r} is not in the backup", hint=hint)
 
 
@@ -159,7 +162,7 @@ def _is_exactly_the_backup(source: Source) -> bool:
     """Returns whether the restore covers the versions that the manifest counts, under the same keys."""
     spec, manifest = source.spec, source.view.manifest
     is_entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
-    is_plain = not spec.sample and not source.earlier.jobs and spec.target.prefix == spec.scope.prefix
+    is_plain = spec.reads_all_names and not source.earlier.jobs and spec.target.prefix == spec.scope.prefix
     return is_entire and is_plain and source.view.stamp == manifest.cut and not manifest.unsaved
 
 
@@ -215,7 +218,9 @@ async def _select_items_to_write(source: Source, row: BucketRow, items: Sequence
         if own.content is None and own.touched:
             survey.deleted += 1
             continue
-        if own.content is None:
+        if own.content is None or (
+            item.listed_as and item.saved.blocks and own.content.modified == item.content.modified
+        ):
             written.append(item)
         current = shown.content
         if not item.resume or current is None or not source.find_stamp_to_replace(item, shown, row):
@@ -239,7 +244,7 @@ async def _extrapolate_work(source: Source, survey: _Survey) -> dict[Step, Work]
         Work(objects=survey.versions, bytes=survey.size),
         Work(objects=survey.missing, bytes=survey.missing_bytes),
     )
-    if survey.whole:
+    if survey.whole or source.spec.is_selective:
         return {Step.WRITE: missing, Step.READ_BACK: seen}
     totals, sample = await source.view.estimate_totals(source.spec.scope), source.spec.sample
     share = sample.share_of(int(totals.bytes)) if sample else 1.0
@@ -282,6 +287,10 @@ async def _measure_reading(source: Source, blocks: Sequence[SavedBlock]) -> floa
 def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
     where = "in place" if spec.target == spec.scope else f"to {_format_scope(spec.target)}"
     yield f"restore {_format_scope(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
+    if spec.only:
+        yield f"only the versions in list {spec.only} are restored"
+    if spec.damaged:
+        yield "only the versions that the cluster cannot read or repair are restored"
     if spec.sample:
         yield "ONLY A SAMPLE of the keys is restored"
     if spec.first:
@@ -311,8 +320,9 @@ def _describe_coverage(survey: _Survey) -> Iterator[str]:
 
 
 def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
+    chosen = "selected versions in the backup" if spec.is_selective else "versions in the backup"
     yield (
-        f"versions in the {'sample' if spec.sample else 'backup'}: {survey.versions:,} ({format_bytes(survey.size)}); "
+        f"{'versions in the sample' if spec.sample else chosen}: {survey.versions:,} ({format_bytes(survey.size)}); "
         f"to be written: {survey.missing:,} ({format_bytes(survey.missing_bytes)})"
     )
     if survey.lost:
@@ -332,7 +342,8 @@ def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
             f"versions that clients deleted since this restore first started and that STAY DELETED: {survey.deleted:,}"
         )
     if survey.unsaved:
-        yield f"versions that were unreadable at backup time and CANNOT BE RESTORED: {survey.unsaved:,}"
+        why = "the backup lacks" if spec.is_selective else "were unreadable at backup time"
+        yield f"versions that {why} and CANNOT BE RESTORED: {survey.unsaved:,}"
     if survey.unlocked:
         yield f"versions restored WITHOUT THEIR LOCKS because the bucket has no object lock: {survey.unlocked:,}"
     if survey.conflicts:

@@ -102,7 +102,9 @@ def status_lines(dr: DrContext) -> Iterator[str]:
 async def clear_pending_state(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
     """Ends the pending state after a restore of all buckets. With `--versions none`, the cluster is accepted as is."""
     alone = all(row.job == job.id for row in _list_running(dr))
-    if _restores_all_buckets(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
+    if _restores_all_buckets(spec) or (
+        spec.versions is VersionChoice.NONE and not spec.scope.bucket and not spec.is_selective and alone
+    ):
         async for record in pending_restores(dr).each():
             if not spec.sample or " --sample " in record.value.command:  # a sample completes only a drill's cluster
                 await pending_restores(dr).remove(record.name, fence=job.fence)
@@ -122,7 +124,9 @@ def _describe_progress(row: JobRow) -> str:
 
 
 def _restores_all_buckets(spec: RestoreSpec) -> bool:
-    return not spec.scope.bucket and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}
+    return (
+        not spec.scope.bucket and not spec.is_selective and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}
+    )
 
 
 def _serves_reads_from_backup(row: JobRow) -> bool:

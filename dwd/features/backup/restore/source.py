@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import takewhile
@@ -23,6 +23,8 @@ from dwd.features.backup.restore.core.sample import SampleSize
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
 from dwd.features.backup.restore.history import STRAY_OWNER, Earlier, list_incomplete_restores
 from dwd.features.backup.restore.sampler import Sampler
+from dwd.features.backup.restore.selection import Selection, mark_other_contents
+from dwd.features.backup.restore.version_lists import filter_buckets
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.shard.restore.commands import (
     NO_TRACKER,
@@ -83,7 +85,18 @@ class Source:
         )
 
     async def control(self) -> SavedControl:
-        """Returns the saved users, buckets and settings at the recovery point, with only the buckets in scope."""
+        """Returns the saved users, buckets and settings at the recovery point, with only the buckets in scope.
+
+        A selective restore gets only the buckets that it may have to create.
+        """
+        control, spec = await self._read_control(), self.spec
+        if not spec.is_selective:
+            return control
+        names = set() if spec.only_repairs else {bucket.name for bucket in control.buckets}
+        names = await filter_buckets(self.dr, spec.only, names) if spec.only else names
+        return replace(control, buckets=tuple(b for b in control.buckets if b.name in names), remotes=())
+
+    async def _read_control(self) -> SavedControl:
         control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
         buckets = {bucket.name: bucket for bucket in control.buckets}
         if following := await self.view.read_next_control_state():  # control is archived some seconds after it changed
@@ -96,7 +109,7 @@ class Source:
     async def owner_of(self, bucket: str) -> str:
         """Returns the owner of a saved bucket, or an empty string if the bucket's settings were not archived yet."""
         if self._owners is None:
-            self._owners = {saved.name: saved.owner for saved in (await self.control()).buckets}
+            self._owners = {saved.name: saved.owner for saved in (await self._read_control()).buckets}
         return self._owners.get(bucket, "")
 
     async def batches(self, after: VersionName | None = None) -> AsyncIterator[list[Item]]:
@@ -105,21 +118,28 @@ class Source:
             if batch:
                 yield batch
 
-    async def scan(
+    def scan(
         self,
         after: VersionName | None = None,
         *,
         last: VersionName | None = None,
         batch_bytes: Callable[[], int] = lambda: BATCH_OBJECT_BYTES,
-    ) -> AsyncIterator[tuple[list[Item], VersionName | None]]:
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
         """Yields the same as `batches`, each with the name after which a scan can resume, if there is one.
 
         Where few versions are to be restored, it also yields empty batches, so that the caller can save its progress.
         The scan ends at `last`, unless it is of a sample. `batch_bytes` returns the size at which a batch is full.
         """
+        is_selective = self.spec.is_selective and self.spec.versions is not VersionChoice.NONE
+        scan = self._scan_selection if is_selective else self._scan_scope
+        return scan(after, last, _Batcher(self.dr.meta.view, batch_bytes))
+
+    async def _scan_scope(
+        self, after: VersionName | None, last: VersionName | None, batcher: _Batcher
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
         if self.spec.versions is VersionChoice.NONE:
             return
-        chooser, batcher, scanned = Chooser(self.spec), _Batcher(self.dr.meta.view, batch_bytes), 0
+        chooser, scanned = Chooser(self.spec), 0
         sample, scope = self.spec.sample, self.spec.scope
         versions = self._iter_sample(sample, after) if sample else self.view.versions(scope, after=after, last=last)
         async for saved in versions:
@@ -137,6 +157,23 @@ class Source:
                 yield batch, batch[-1].resume
         if batch := batcher.take():
             yield batch, batch[-1].resume
+
+    async def _scan_selection(
+        self, after: VersionName | None, last: VersionName | None, batcher: _Batcher
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+        async for entry in Selection(self.dr, self.spec, self.view, after, last).iter_items():
+            if isinstance(entry, VersionName):
+                yield await self._mark_other_contents(batcher.take()), entry
+            elif batch := batcher.add(entry):
+                yield await self._mark_other_contents(batch), batch[-1].resume
+        if batch := batcher.take():
+            yield await self._mark_other_contents(batch), batch[-1].resume
+
+    async def _mark_other_contents(self, batch: list[Item]) -> list[Item]:
+        if not batch or self.dr.meta.view.bucket(batch[0].bucket) is None:
+            return batch
+        states = await self.inspect(batch[0].bucket, [item.version_lookup for item in batch])
+        return mark_other_contents(self.spec, batch, states)
 
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False

@@ -127,6 +127,8 @@ class RestoreVerifier:
     ) -> tuple[list[SavedVersion], list[tuple[Item, InspectedVersion]]]:
         """Reads back the small versions in bulk. Returns those that equal the backup, as read, and all other items."""
         pairs = list(zip(items, inspected, strict=True))
+        if any(self._must_rewrite(*pair) for pair in pairs):
+            return [], pairs
         blocks = await self._read_small_blocks(
             {
                 number: actual.blocks[0]
@@ -189,6 +191,8 @@ class RestoreVerifier:
 
         Returns the version as it was read back, or None if a client changed it during the read or the repair failed.
         """
+        if self._must_rewrite(item, there):
+            return await self._repair(item, there)
         unreadable = False
         try:
             back = await self._read_back(item, there)
@@ -208,13 +212,20 @@ class RestoreVerifier:
             return await self._repair(item, there)
         raise _make_mismatch_error(item, what)
 
+    def _must_rewrite(self, item: Item, actual: InspectedVersion) -> bool:
+        """Returns whether a version was asked for by name. A read cannot tell whether it has lost its redundancy."""
+        return bool(item.listed_as and item.saved.blocks) and self._may_repair(actual)
+
     def _may_repair(self, actual: InspectedVersion) -> bool:
         return actual.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
 
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
         """Rewrites a version's data from the backup, and reads it back. The version keeps its current tags and lock."""
         present = replace(there.content or item.content, sealing=item.content.sealing)
-        await self._writer.repair(replace(item, content=present))
+        # Repairs run concurrently, and a writer discards all its uncommitted blocks at the end of each call.
+        writer = VersionWriter(self._source, self._row, self._job.shard, self._budget)
+        await writer.repair(replace(item, content=present))
+        self._writer.unreadable |= writer.unreadable
         if item.saved.name in self._writer.unreadable:
             return None
         (after,) = await self._source.inspect(self._row.name, [item.version_lookup], whole=True)
@@ -222,7 +233,8 @@ class RestoreVerifier:
             return None
         if after.earlier:
             raise _make_mismatch_error(item, "cannot be read, and its shard rejected the repair")
-        _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
+        if not item.listed_as:
+            _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
         self._repaired += 1
         return await self._verify_data(item, item.version_lookup, after)
 
@@ -316,7 +328,8 @@ def _as_restored(item: Item) -> SavedVersion:
 def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
     """Adds a batch's saved versions to the digest and counts in `proof`, and logs those that lack their data."""
     unsaved = [item for item in batch if item.saved.lacks_data and not (item.is_conflict_record or item.saved.damage)]
-    for item in unsaved:
+    unlisted = [item for item in unsaved if not item.listed_as]  # every role can read the names in a job's result
+    for item in unlisted:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
     return replace(
         proof,
@@ -324,5 +337,5 @@ def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
         left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
         unsaved=proof.unsaved + len(unsaved),
         damage=proof.damage | enclose([item.saved.name for item in unsaved]),
-        unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],
+        unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unlisted))[:UNSAVED_NAMES_MAX],
     )

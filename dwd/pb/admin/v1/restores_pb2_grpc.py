@@ -44,6 +44,11 @@ class RestoresStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.FromString,
                 _registered_method=True)
+        self.ExtendVersionList = channel.unary_unary(
+                '/dwd.admin.v1.Restores/ExtendVersionList',
+                request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListReply.FromString,
+                _registered_method=True)
         self.ThrottleRestore = channel.unary_unary(
                 '/dwd.admin.v1.Restores/ThrottleRestore',
                 request_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ThrottleRestoreRequest.SerializeToString,
@@ -74,6 +79,14 @@ class RestoresServicer:
     def ListMissingVersions(self, request, context):
         """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
         repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExtendVersionList(self, request, context):
+        """Uploads a part of a list of versions, for the argument `only` of a restore. A list is kept for a day. Errors:
+        InvalidArgument, NotFound (the list has expired), NoSpace.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -114,6 +127,11 @@ def add_RestoresServicer_to_server(servicer, server):
                     servicer.ListMissingVersions,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.SerializeToString,
+            ),
+            'ExtendVersionList': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExtendVersionList,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListReply.SerializeToString,
             ),
             'ThrottleRestore': grpc.unary_unary_rpc_method_handler(
                     servicer.ThrottleRestore,
@@ -185,6 +203,33 @@ class Restores:
             '/dwd.admin.v1.Restores/ListMissingVersions',
             dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_restores__pb2.ListMissingVersionsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExtendVersionList(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Restores/ExtendVersionList',
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_restores__pb2.ExtendVersionListReply.FromString,
             options,
             channel_credentials,
             insecure,

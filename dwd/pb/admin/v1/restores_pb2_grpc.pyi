@@ -37,6 +37,10 @@ class RestoresStub:
     """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
     repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
     """
+    ExtendVersionList: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ExtendVersionListRequest, _restores_pb2.ExtendVersionListReply]
+    """Uploads a part of a list of versions, for the argument `only` of a restore. A list is kept for a day. Errors:
+    InvalidArgument, NotFound (the list has expired), NoSpace.
+    """
     ThrottleRestore: _grpc.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]
     """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
     restore, or has ended).
@@ -56,6 +60,10 @@ class RestoresAsyncStub(RestoresStub):
     ListMissingVersions: _aio.UnaryUnaryMultiCallable[_restores_pb2.ListMissingVersionsRequest, _restores_pb2.ListMissingVersionsReply]  # type: ignore[assignment]
     """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
     repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+    """
+    ExtendVersionList: _aio.UnaryUnaryMultiCallable[_restores_pb2.ExtendVersionListRequest, _restores_pb2.ExtendVersionListReply]  # type: ignore[assignment]
+    """Uploads a part of a list of versions, for the argument `only` of a restore. A list is kept for a day. Errors:
+    InvalidArgument, NotFound (the list has expired), NoSpace.
     """
     ThrottleRestore: _aio.UnaryUnaryMultiCallable[_restores_pb2.ThrottleRestoreRequest, _restores_pb2.ThrottleRestoreReply]  # type: ignore[assignment]
     """Changes the bandwidth limit of a restore, within a few seconds. Errors: NotFound, Conflict (the job is not a
@@ -85,6 +93,16 @@ class RestoresServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_restores_pb2.ListMissingVersionsReply, _abc.Awaitable[_restores_pb2.ListMissingVersionsReply]]:
         """Returns a page of the versions that a restore could not restore, and that the cluster still lacks. It reads the
         repository. Errors: NotFound, Conflict (the restore has not come to its end), InvalidArgument.
+        """
+
+    @_abc_1.abstractmethod
+    def ExtendVersionList(
+        self,
+        request: _restores_pb2.ExtendVersionListRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_restores_pb2.ExtendVersionListReply, _abc.Awaitable[_restores_pb2.ExtendVersionListReply]]:
+        """Uploads a part of a list of versions, for the argument `only` of a restore. A list is kept for a day. Errors:
+        InvalidArgument, NotFound (the list has expired), NoSpace.
         """
 
     @_abc_1.abstractmethod

@@ -34,6 +34,10 @@ class Item:
     content: Content
     resume: VersionName | None = None
     """The name after which a scan can resume. It is set only on a key's latest version, which is yielded last."""
+    listed_as: str = ""
+    """The version's ID, if a selective restore has asked for it by that."""
+    absence: str = ""
+    """Why the backup cannot supply a version that a selective restore has asked for. Such an item has no data."""
 
     @property
     def is_conflict_record(self) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
@@ -17,8 +18,10 @@ from dwd.features.backup.restore.core.sample import SampleSize, check_seed, pars
 RESTORE_CONTEXT = b"restore order"
 KIND = "backup.restore"
 ATTEMPT_KIND = "restore.attempt"
-_FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
-_TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions", "sample", "seed")
+LIST_KIND, LIST_ID_CHARS = "restore.list", 32
+_FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill", "damaged", "pages")
+_TEXTS = ("repo", "backup", "at", "policy", "versions", "sample", "seed", "only")
+_PLACES = ("bucket", "prefix", "to_bucket", "prefix_map")
 _PACING = ("bandwidth", "first")
 FIRST_BUCKETS_MAX = 100
 _TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}
@@ -70,6 +73,22 @@ class RestoreSpec:
     """The buckets to restore before all others, in this order."""
     bytes_per_second: int = 0
     """The limit with which the restore starts, for all nodes together. 0 means no limit."""
+    only: str = ""
+    """The ID of an uploaded list. If it is set, only the versions in that list are restored."""
+    damaged: bool = False
+    """Restores only the versions that the cluster cannot read or repair."""
+    pages: bool = False
+    """Whether the search for damaged versions reads all their data."""
+
+    @property
+    def is_selective(self) -> bool:
+        """Whether the restore takes single versions, and not all that the backup has in the scope."""
+        return bool(self.only) or self.damaged
+
+    @property
+    def only_repairs(self) -> bool:
+        """Whether every version to restore exists at its destination, and needs only its data."""
+        return self.damaged and self.target == self.scope
 
     @property
     def restores_latest(self) -> bool:
@@ -78,10 +97,13 @@ class RestoreSpec:
     @property
     def reads_all_names(self) -> bool:
         """Whether the restore goes through all names in its scope, so that nodes can divide its work by names."""
-        return not self.sample and self.versions is not VersionChoice.NONE
+        return not self.sample and not self.is_selective and self.versions is not VersionChoice.NONE
 
     def is_same_restore(self, other: RestoreSpec) -> bool:
-        """Returns whether both restore the same state to the same destination."""
+        """Returns whether `other` restores the same state to the same destination, or abandons this restore."""
+        abandons_any = other.versions is VersionChoice.NONE and not other.is_selective
+        if (self.only, self.damaged) != (other.only, other.damaged) and not abandons_any:
+            return False
         return all(
             getattr(self, name) == getattr(other, name)
             for name in ("repo", "backup", "at", "policy", "scope", "target", "sample", "seed")
@@ -100,9 +122,9 @@ class RestoreSpec:
 
 def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
     """Parses a job's arguments. Raises InvalidArgument."""
-    if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS, *_PACING}):
+    if unknown := sorted(arguments.keys() - {*_FLAGS, *_TEXTS, *_PLACES, *_PACING}):
         raise _invalid_argument(f"unknown restore argument {unknown[0][:40]!r}")
-    values = dict.fromkeys((*_FLAGS, *_TEXTS, *_PACING), "") | dict(arguments)
+    values = dict.fromkeys((*_FLAGS, *_TEXTS, *_PLACES, *_PACING), "") | dict(arguments)
     if not values["repo"]:
         raise _invalid_argument("a restore requires a repository")
     if values["backup"] and values["at"]:
@@ -124,11 +146,13 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
         **{name: _TRUTHS[values[name].lower()] for name in _FLAGS},
         sample=parse_sample(values["sample"]),
         seed=values["seed"],
+        only=values["only"],
         first=_parse_first_buckets(values),
         bytes_per_second=parse_bandwidth(values["bandwidth"] or "0"),
     )
     if spec.sample and (not spec.drill or scope.bucket or spec.overwrite or spec.versions is not VersionChoice.ALL):
         raise _invalid_argument("a sample requires --drill, all buckets and all versions, and excludes --overwrite")
+    _check_selection(spec)
     return spec
 
 
@@ -170,6 +194,18 @@ def _parse_first_buckets(values: Mapping[str, str]) -> tuple[str, ...]:
     if values["bucket"] or values["sample"] or values["versions"] == VersionChoice.NONE:
         raise _invalid_argument("--first orders the objects of all buckets, so omit --bucket, --sample or --versions")
     return names
+
+
+def _check_selection(spec: RestoreSpec) -> None:
+    if spec.pages and not spec.damaged:
+        raise _invalid_argument("--pages requires --damaged")
+    if spec.only and not re.fullmatch(f"[0-9a-f]{{{LIST_ID_CHARS}}}", spec.only):
+        raise _invalid_argument("`only` must be the ID of an uploaded list; `dwctl restore --only FILE` uploads one")
+    if spec.damaged and spec.only:
+        raise _invalid_argument("specify --only or --damaged, not both")
+    is_partial = spec.versions in {VersionChoice.LATEST, VersionChoice.CONFLICTS}
+    if spec.is_selective and (is_partial or spec.accounts or spec.connect or spec.instant or spec.drill):
+        raise _invalid_argument("--only and --damaged exclude --versions, --accounts, --connect, --instant and --drill")
 
 
 def _parse_scopes(values: Mapping[str, str]) -> tuple[Scope, Scope]:

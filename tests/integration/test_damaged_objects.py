@@ -1,0 +1,153 @@
+"""`dwctl heal damaged` on real daemons: corrupt data, a remote tier, nodes that are down, and who may see the keys."""
+
+from __future__ import annotations
+
+import json
+from contextlib import ExitStack
+from random import Random  # noqa: TID251 - any bytes will do, as long as they repeat
+
+import pytest
+
+from dwd.base.exits import Exit
+from tests.s3.conftest import client
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.disk_store import DiskStore
+from tests.support.daemons.harness import flip, run, until
+from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
+
+pytestmark = pytest.mark.campaign
+
+
+def read_states(ran):
+    return {line["key"]: line["state"] for line in map(json.loads, ran.out.splitlines())}
+
+
+def corrupt(disk, stored):
+    """Flips a byte in the middle of these bytes."""
+    middle = stored[len(stored) // 2 :][:32]
+    ((volume, offset),) = ((f, at) for f in disk.rglob("volume-*") if (at := f.read_bytes().find(middle)) >= 0)
+    flip(volume, offset)
+
+
+def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        store.fill("files", "auto", Random(1), is_versioned=True)
+        store.back_up()
+        newer = store.put("files", "newer", content("newer", 100_000))
+        member = next(
+            name
+            for name in reversed(store.written)
+            if name[1].startswith("small/") and dwctl("object", "neighbours", *name[:2]).json["neighbours"]
+        )
+        (parts,) = (name for name in store.written if name[1] == "parts")
+        store.daemon.end()
+        for name in (member, parts, newer):
+            corrupt(store.disks[0], store.written[name])
+        store.start()
+
+        unread = run("dwctl.main", "heal", "damaged", env=store.node.env).good()
+        assert f"checked {len(store.written)} versions" in unread.err
+        assert "pass --pages" in unread.err
+        listed = store.list_damaged("--pages")
+        assert {member, parts, newer} < listed == store.find_failing_reads()
+        assert store.list_damaged("--pages", "--unrepairable") > listed
+
+        ran = dwctl("runbook", "run", "damaged-objects", "repo=vault", "pages=true", "--yes")
+        assert ran.code == Exit.FAILED, ran
+        assert store.find_failing_reads() == store.list_damaged("--pages", "--unrepairable") == {newer}
+        job = next(job["job"] for job in dwctl("job", "list", "--all").json["jobs"] if job["kind"] == "backup.restore")
+        lines = map(json.loads, dwctl("backup", "missing", job).out.splitlines())
+        assert [(line["bucket"], line["key"], line["version"]) for line in lines] == [newer]
+
+        store.s3.delete_object(Bucket="files", Key="newer", VersionId=newer[2])
+        dwctl("runbook", "run", "damaged-objects", "repo=vault", "pages=true", "--yes").good()
+        assert not [reason for reason in dwctl("status").json["reasons"] if reason.startswith("restore")]
+
+
+def test_deleted_volumes_and_a_lost_only_node_are_listed(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        store.fill("files", "auto", Random(2), is_versioned=False)
+        store.back_up()
+        assert store.list_damaged("--node", "a") == set(store.written)
+        store.daemon.end()
+        for volume in list(store.disks[0].rglob("volume-*")):
+            volume.unlink()
+        store.start()
+        listed = store.list_damaged()
+        assert listed == store.find_failing_reads() == {n for n, body in store.written.items() if len(body) > 300}
+        until("status names the command", lambda: "dwctl heal damaged" in str(dwctl("status").json["reasons"]))
+        assert "dwctl heal damaged" in dwctl("doctor").out
+        assert "dwctl heal damaged" in run("dwctl.main", "cluster", "verify", env=store.node.env).err
+
+        dwctl("restore", "vault", "--damaged", "--bucket", "files", "--to-bucket", "copies", "--yes").good()
+        copies = store.s3.list_objects_v2(Bucket="copies")["Contents"]
+        assert {entry["Key"] for entry in copies} == {key for _, key, _ in listed}
+        lines = dwctl("heal", "damaged").out
+        run("dwctl.main", "restore", "vault", "--only", "-", "--yes", env=store.node.env, stdin=lines).good()
+        assert store.find_failing_reads() == set()
+        dwctl("backup", "run", "all").good()  # the policy holds the replaced blocks until then
+        until("the store is healthy", lambda: dwctl("status").json["health"] == "healthy", seconds=40)
+
+
+def test_blocks_that_a_tier_has_lost_differ_from_a_tier_that_is_down(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        with gateway_in_thread() as port:
+            far = client(f"http://127.0.0.1:{port}")
+            far.create_bucket(Bucket="cold")
+            (tmp_path / "secret").write_text(SECRET_KEY)
+            keys = ("--access-key", ACCESS_KEY, "--secret-file", str(tmp_path / "secret"))
+            dwctl("remote", "add", "far", "--endpoint", f"http://127.0.0.1:{port}", *keys).good()
+            dwctl("storage-class", "set", "GLACIER", "--remote", "far/cold").good()
+            store.s3.create_bucket(Bucket="files")
+            for key, size in (("gone", 200_000), ("kept", 300_000)):
+                store.s3.put_object(Bucket="files", Key=key, Body=content(key, size), StorageClass="GLACIER")
+            until("both are in the tier", lambda: far.list_objects_v2(Bucket="cold")["KeyCount"] == 2)
+            until("none is left here", lambda: dwctl("cluster", "verify").json["fragments_expected"] == 0)
+            store.back_up()
+            smaller = min(far.list_objects_v2(Bucket="cold")["Contents"], key=lambda entry: entry["Size"])
+            far.delete_object(Bucket="cold", Key=smaller["Key"])
+            assert read_states(dwctl("heal", "damaged").good()) == {"gone": "lost"}
+            dwctl("restore", "vault", "--damaged", "--yes").good()
+            assert store.s3.get_object(Bucket="files", Key="gone")["Body"].read() == content("gone", 200_000)
+        assert read_states(dwctl("heal", "damaged").good())["kept"] == "unavailable"
+
+
+def test_node_that_is_down_loses_nothing_until_it_is_removed(make_cluster):
+    cluster = make_cluster(3, profile="none")
+    s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoints"][0])
+    s3.create_bucket(Bucket="files")
+    for number in range(24):
+        s3.put_object(Bucket="files", Key=str(number), Body=content(str(number), 20_000))
+    cluster.wait_healthy()
+    supposed = read_states(cluster.dwctl("heal", "damaged", "--node", "n3").good())
+    assert 0 < len(supposed) < 24
+    assert set(supposed.values()) == {"lost"}
+
+    cluster.act("kill", "n3")
+    assert read_states(until("it is listed", lambda: cluster.dwctl("heal", "damaged").good())) == dict.fromkeys(
+        supposed, "unavailable"
+    )
+    cluster.dwctl("wait", "node/n3=down").good()
+    cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
+    assert read_states(cluster.dwctl("heal", "damaged").good()) == supposed
+
+
+def test_keys_under_a_framework_are_listed_only_for_admins(make_cluster, tmp_path):
+    cluster = make_cluster(1)
+    for name in ("open", "patients", "zoo"):
+        cluster.dwctl("bucket", "create", name).good()
+    cluster.dwctl("operator", "add", "olga", "--role", "operator", "--out", str(tmp_path / "olga")).good()
+    cluster.dwctl("compliance", "enable", "soc2", "--bucket", "patients", "--yes").good()
+    assert json.loads(cluster.dwctl("heal", "damaged").good().err)["summary"]["buckets"] == 3
+    cluster.env["DWCTL_CLUSTER"], admin = str(tmp_path / "olga" / "cluster.json"), cluster.env["DWCTL_CLUSTER"]
+    ran = cluster.dwctl("heal", "damaged")
+    cluster.env["DWCTL_CLUSTER"] = admin
+    summary, error = map(json.loads, ran.err.splitlines())
+    assert (ran.code, summary["summary"]["buckets"], summary["summary"]["complete"]) == (Exit.DENIED, 2, False)
+    assert "cannot check patients" in error["error"]["message"]
