@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import field
-from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -14,7 +13,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
-from dwd.features.backup.inspections import Inspection, Inspections
+from dwd.features.backup.inspections import Inspections
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.client import MetaClient
 from dwd.meta.jobs.store import JobStore
@@ -23,7 +22,6 @@ from dwd.net.keys.keyring import Keyring
 from dwd.objects.context import Context
 from dwd.objects.damaged_versions import DamageScan
 from dwd.objects.transfer.remotes import Remotes
-from dwd.runtime import lazy
 
 V = TypeVar("V")
 
@@ -88,11 +86,4 @@ def dr_context(context: FeatureContext) -> DrContext:
         make_damage_scan=lambda **options: DamageScan(
             context.regions.objects, context.healing.recount, context.topology, **options
         ),
-        inspections=Inspections(ask_node=partial(_ask_node, context)),
     )
-
-
-async def _ask_node(context: FeatureContext, node: NodeId, policy: str) -> Inspection | None:
-    ask_node = await lazy.load("dwd.features.backup.api.inspections:ask_node")
-    inspection: Inspection | None = await ask_node(context, node, policy)
-    return inspection

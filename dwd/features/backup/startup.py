@@ -8,7 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
+from dwd.base.ids import NodeId
 from dwd.features.backup.context import DrContext, dr_context
+from dwd.features.backup.inspections import Inspection
 from dwd.features.backup.usage import has_restores, is_restore_running, starts_from_backup
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import BucketRow
@@ -26,6 +28,7 @@ def start(context: FeatureContext) -> None:
     dr = dr_context(context)
     dr.meta.deletion_finalizers.append(partial(_retain_bucket_key, dr))
     dr.meta.deletion_checks.append(partial(require_restored, dr.objects))
+    dr.inspections.ask_node = partial(_ask_node, context)
     dr.objects.restores.port = LazyRestores(context)
     context.get(JobRunner).is_unfit = partial(_is_unfit_for_job, dr)
     if was_ordered := starts_from_backup(context):
@@ -93,3 +96,9 @@ async def is_job_repo_unmounted(dr: DrContext, kind: str, arguments: Mapping[str
     """Returns whether the job needs a repository directory that this node has not mounted."""
     reference = "dwd.features.backup.catalogue.lookup:is_repo_unmounted"
     return kind.startswith("backup.") and await (await lazy.load(reference))(dr, arguments)
+
+
+async def _ask_node(context: FeatureContext, node: NodeId, policy: str) -> Inspection | None:
+    ask_node = await lazy.load("dwd.features.backup.api.inspections:ask_node")
+    inspection: Inspection | None = await ask_node(context, node, policy)
+    return inspection
