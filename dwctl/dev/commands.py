@@ -48,6 +48,9 @@ NodeArgument = Annotated[
     str, typer.Argument(help="Node name (n2), ID or number. In a federation: a region (us), or us/n2.")
 ]
 NodesOption = Annotated[int, typer.Option(min=1, max=NODES_MAX, help="Number of daemons.")]
+UpNodesOption = Annotated[
+    int | None, typer.Option(min=1, max=NODES_MAX, help="Number of daemons; default: 6, or 3 per region.")
+]
 ProfileOption = Annotated[str, typer.Option(help="Default bucket profile: auto, rs-4-2, replica-3 ...")]
 ShardsOption = Annotated[int, typer.Option(min=1, max=1024, help="Initial number of metadata shards of a new cluster.")]
 DEFAULT_DIR = Path("data")
@@ -75,9 +78,7 @@ def lock_folder(folder: DevFolder) -> Iterator[None]:
 def up(
     sink: Output,
     *,
-    nodes: Annotated[
-        int | None, typer.Option(min=1, max=NODES_MAX, help="Number of daemons; default: 6, or 3 per region.")
-    ] = None,
+    nodes: UpNodesOption = None,
     regions: Annotated[str, typer.Option(help="Regions of a federation: names (eu,us,ap), or a number.")] = "1",
     witness: Annotated[str, typer.Option(help="Witness region, which votes but stores no objects.")] = "",
     profile: ProfileOption = "auto",
