@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import boto3
 import pytest
 
 from dwd.base.units import KIB, MIB
-from tests.integration.test_restore import client
 from tests.support import child_processes
 from tests.support.daemons.harness import Cluster, until
 
@@ -24,6 +24,12 @@ def make_body(key: str) -> bytes:
     return hashlib.shake_128(key.encode()).digest(SIZES[key])
 
 
+def connect(cluster: Cluster, node: str):
+    keys = cluster.document["s3"]
+    session = boto3.Session(keys["access_key"], keys["secret_key"], region_name=keys["region"])
+    return session.client("s3", endpoint_url=f"http://{cluster.node(node)['s3']}")
+
+
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
     """Yields a cluster with a backup of the bucket `photos`, which makes several slices."""
@@ -32,7 +38,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]
     try:
         nodes.up().wait_healthy()
         child_processes.require_running(int((nodes.root / "n1/dwd.pid").read_text()))
-        s3 = client(nodes.document["s3"]["endpoint"], nodes.document["s3"])
+        s3 = connect(nodes, "n1")
         s3.create_bucket(Bucket="photos")
         with ThreadPoolExecutor(4) as pool:
             list(pool.map(lambda key: s3.put_object(Bucket="photos", Key=key, Body=make_body(key)), SIZES))
@@ -61,7 +67,7 @@ def finish_and_check(cluster: Cluster, job: str, bucket: str, node: str) -> None
     assert (row := show_job(cluster, job))["state"] == "done", row
     proof = cluster.dwctl("backup", "proof", job).good().json["proof"]
     assert (proof["proven"], proof["restored_root"]) == (len(SIZES), proof["saved_root"])
-    s3 = client(f"http://{cluster.node(node)['s3']}", cluster.document["s3"])
+    s3 = connect(cluster, node)
     assert not [key for key in SIZES if s3.get_object(Bucket=bucket, Key=key)["Body"].read() != make_body(key)]
 
 

@@ -4,26 +4,24 @@ from __future__ import annotations
 
 import hashlib
 import shutil
+from dataclasses import replace
 from itertools import count
 
 import pytest
-from tests.unit.features.backup.restore.test_damaged_repository import (
-    INLINE,
-    SMALL,
-    attach_copy,
-    back_up,
-    restore_with_loss,
-)
 
 from dwd.base.errors import Unavailable
+from dwd.features.backup.catalogue.entries import repos
+from dwd.features.backup.catalogue.lookup import require_repo
+from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.planner import OBJECTS, PROVE
 from dwd.features.backup.restore.slice_job import DelegatedJob
+from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.waiting import until
 from tests.support.features.spread_restores import Batches, open_spread_site, stop_at
 
 pytestmark = pytest.mark.slow
 
-BODIES = {f"k{n:02}": hashlib.shake_128(bytes([n])).digest((INLINE, SMALL)[n % 2]) for n in range(40)}
+BODIES = {f"k{n:02}": hashlib.shake_128(bytes([n])).digest((1_000, 30_000)[n % 2]) for n in range(40)}
 LOST = list(BODIES)[::3]
 
 
@@ -31,8 +29,13 @@ LOST = list(BODIES)[::3]
 async def new(tmp_path, site, monkeypatch):
     """The packs of every third object are deleted. The directory `good` has a whole copy."""
     vault = tmp_path / "vault"
-    packs = await back_up(site, vault, "packs/*", {key: BODIES[key] for key in LOST})
-    await back_up(site, vault, "packs/*", {key: body for key, body in BODIES.items() if key not in LOST})
+    for key in LOST:
+        await site.put(key, BODIES[key])
+    await site.back_up()
+    packs = list(vault.glob("packs/*"))
+    for key in BODIES.keys() - LOST:
+        await site.put(key, BODIES[key])
+    await site.back_up()
     shutil.copytree(vault, tmp_path / "good")
     for pack in packs:
         pack.unlink()
@@ -46,7 +49,9 @@ def batches(monkeypatch):
 
 
 async def check_loss(new):
-    _, proof, entries = await restore_with_loss(new)
+    job = await new.start()
+    assert (await new.node.ended(job)).error_code == "restore.incomplete"
+    proof, entries = (await read_restore_record(new.parts, job)).proof, await read_missing(new, job)
     assert [entry.key for entry in entries] == LOST
     assert (proof.proven, proof.missing, proof.spared, proof.kept) == (len(BODIES) - len(LOST), len(LOST), 0, 0)
     assert {key: await new.get(key) for key in BODIES} == BODIES | dict.fromkeys(LOST)
@@ -84,6 +89,8 @@ async def test_second_attempt_counts_what_the_first_found_missing(new, batches, 
 
 async def test_second_attempt_takes_from_a_new_copy_what_the_first_found_missing(new, batches, tmp_path):
     await stop_at(new, batches, "k30", "cancel")
-    await attach_copy(new, tmp_path / "good")
+    vault = await require_repo(new.parts, "vault")
+    copy = replace(vault.value, location=str(tmp_path / "good"), added_unix_ms=vault.value.added_unix_ms + 1)
+    await repos(new.parts).put("copy", copy, secret=repos(new.parts).decrypt_secret(vault))
     assert (await new.restore()).proven == len(BODIES)
     assert {key: await new.get(key) for key in BODIES} == BODIES
