@@ -124,6 +124,9 @@ async def make_incomplete_error(dr: DrContext, record: Restoration, proof: Proof
         parts.append(f"the damaged files include {', '.join(damage.files)}")
     parts += filter(None, (record.lost_changes, *record.doubts))
     parts += filter(None, [await advise_on_repo(dr, record.repo, next(iter(damage.files), ""))])
+    if record.arguments.get("drill") == "true":  # its cluster is thrown away, and must never take over
+        hint = "run `dwctl backup verify --depth content` on the repository to find all damage"
+        return Corrupt("restore.incomplete", "; ".join(parts), hint=hint)
     if remarks := "; ".join((*record.notes, *(f"TO DO: {task}" for task in record.remaining))):
         parts.append(textwrap.shorten(remarks, REMARKS_CHARACTERS_MAX, placeholder=" ..."))
     job = job_name(record.job)

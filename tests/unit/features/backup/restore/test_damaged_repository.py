@@ -295,3 +295,9 @@ async def test_plan_and_result_name_the_settings_that_an_existing_bucket_does_no
     note = "bucket photos exists already, so these saved settings are LEFT OUT: versioning"
     assert note in await fresh.plan(versions="latest")
     assert note in (await fresh.node.ended(await fresh.start(versions="latest"))).result
+
+
+async def test_incomplete_drill_gives_no_advice_about_its_temporary_cluster(site, fresh, vault):
+    flip(*await back_up(site, vault, "packs/*", {"a": os.urandom(SMALL)}))
+    error = (await fresh.node.ended(await fresh.start(drill="true", accounts="true"))).error
+    assert [words in error for words in ("MISSING: 1", "backup verify", "take-over")] == [True, True, False]
