@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from random import Random  # noqa: TID251 - any bytes will do, as long as they repeat
 
@@ -64,6 +66,37 @@ def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(t
         store.s3.delete_object(Bucket="files", Key="newer", VersionId=newer[2])
         dwctl("runbook", "run", "damaged-objects", "repo=vault", "pages=true", "--yes").good()
         assert not [reason for reason in dwctl("status").json["reasons"] if reason.startswith("restore")]
+
+
+def test_overwrite_replaces_lost_objects_but_none_that_can_be_read(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        store.fill("files", "auto", Random(3), is_versioned=False)
+        store.back_up()
+        saved = dict(store.written)
+        small = [name for name in saved if name[1].startswith("small/")]
+
+        def rewrite_together():
+            with ThreadPoolExecutor(len(small)) as pool:
+                list(pool.map(lambda name: store.put(*name[:2], content(f"new {name}", 80_000)), small))
+            return next((name for name in small if dwctl("object", "neighbours", *name[:2]).json["neighbours"]), None)
+
+        member = until("objects share a bundle", rewrite_together)
+        store.daemon.end()
+        for volume in store.disks[0].rglob("volume-*"):
+            for found in re.finditer(re.escape(store.written[member][40_000:40_032]), volume.read_bytes()):
+                flip(volume, found.start())
+        store.start()
+        lost = store.list_damaged("--pages")
+        readable = store.list_damaged("--pages", "--unrepairable") - lost
+        assert member in lost
+        assert readable
+
+        ran = dwctl("restore", "vault", "--damaged", "--pages", "--overwrite", "--first", "files", "--yes")
+        store.written |= {name: saved[name] for name in lost}
+        assert store.find_failing_reads() == set()
+        assert f"MISSING: {len(readable)}" in ran.out + ran.err
 
 
 def test_deleted_volumes_and_a_lost_only_node_are_listed(tmp_path):

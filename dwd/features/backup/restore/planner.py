@@ -91,7 +91,7 @@ async def plan_restore(source: Source, describe_duration: DescribeDuration | Non
     if spec.target.bucket != spec.scope.bucket and source.dr.meta.view.bucket(spec.target.bucket) is None:
         NEW_BUCKET_NAME.check(spec.target.bucket)
     control = await source.control()
-    require_first_buckets(spec, control)
+    require_first_buckets(spec, await source.read_whole_control() if spec.is_selective and spec.first else control)
     for saved in control.buckets:
         require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
     new_buckets = sum(isinstance(command, CreateBucket) for command in settings.plan_commands(control))

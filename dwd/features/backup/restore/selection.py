@@ -16,6 +16,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import Stamp
 from dwd.base.versions import DRAFTED, NULL_VERSION, Versioning
+from dwd.blocks.healing.readability import Readability
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.repository.view import View
@@ -50,6 +51,8 @@ class Selection:
         self._dr, self._spec, self._view = dr, spec, view
         self._passed, self._last = after or _FIRST, last or _LAST
         self._ranges = deque[tuple[VersionName, VersionName]]()
+        self._surviving = set[tuple[str, str]]()
+        """The keys ahead whose object without a version ID is damaged, but not lost."""
 
     async def iter_items(self) -> AsyncIterator[Item | VersionName]:
         """Yields the items in the order of their keys, and now and then a name after which a pass can resume."""
@@ -105,6 +108,8 @@ class Selection:
             try:
                 while step := await scan.take_step(position):
                     for damaged in step.damaged:
+                        if damaged.state is not Readability.LOST and damaged.version == version_name(NULL_VERSION):
+                            self._surviving.add((bucket, damaged.key))
                         yield bucket, damaged.key, damaged.version
                     position = step.position
                     yield bucket, position.key, ""
@@ -130,13 +135,17 @@ class Selection:
                     latest.append(chosen)
                 else:
                     yield replace(chosen, resume=None)
+        self._surviving.discard((start.bucket, start.key))
         for item in (*(self._make_absent(start, version) for version in sorted(unseen)), *latest):
             yield item
 
     def _may_become_current(self, item: Item) -> bool:
-        """Returns False where a repair with `overwrite` would hide a newer version, which is not damaged."""
-        row = self._dr.meta.view.bucket(item.bucket)
-        return not (self._spec.damaged and self._spec.overwrite and row and row.versioning is not Versioning.OFF)
+        """Returns False where a repair with `overwrite` would hide or destroy a newer version that is not lost."""
+        spec, row = self._spec, self._dr.meta.view.bucket(item.bucket)
+        if not (spec.damaged and spec.overwrite and row):
+            return True
+        survives = spec.only_repairs and (item.bucket, item.slot.key) in self._surviving
+        return row.versioning is Versioning.OFF and not survives
 
     async def _iter_ranges(self, end: VersionName) -> AsyncIterator[Item | VersionName]:
         """Yields all versions in the listed ranges, from where the pass is up to `end`."""
@@ -184,7 +193,8 @@ def mark_other_contents(spec: RestoreSpec, batch: Sequence[Item], states: Sequen
 
     Every write to a bucket without versioning has the ID "null", so the backup may have an earlier object of the key.
     """
-    reason = "the backup has another object under this key; --overwrite replaces the cluster's with that one"
+    replaced = "only a lost object in a bucket without versioning" if spec.damaged else "the cluster's with that one"
+    reason = f"the backup has another object under this key; --overwrite replaces {replaced}"
     marked = []
     for item, state in zip(batch, states, strict=True):
         is_other = state.content is not None and state.content.modified != item.content.modified and not state.touched

@@ -89,14 +89,15 @@ class Source:
 
         A selective restore gets only the buckets that it may have to create.
         """
-        control, spec = await self._read_control(), self.spec
+        control, spec = await self.read_whole_control(), self.spec
         if not spec.is_selective:
             return control
         names = set() if spec.only_repairs else {bucket.name for bucket in control.buckets}
         names = await filter_buckets(self.dr, spec.only, names) if spec.only else names
         return replace(control, buckets=tuple(b for b in control.buckets if b.name in names), remotes=())
 
-    async def _read_control(self) -> SavedControl:
+    async def read_whole_control(self) -> SavedControl:
+        """Works like `control`, but has all buckets in scope for a selective restore too."""
         control = await asyncio.to_thread(from_json, SavedControl, await self.view.control())
         buckets = {bucket.name: bucket for bucket in control.buckets}
         if following := await self.view.read_next_control_state():  # control is archived some seconds after it changed
@@ -109,7 +110,7 @@ class Source:
     async def owner_of(self, bucket: str) -> str:
         """Returns the owner of a saved bucket, or an empty string if the bucket's settings were not archived yet."""
         if self._owners is None:
-            self._owners = {saved.name: saved.owner for saved in (await self._read_control()).buckets}
+            self._owners = {saved.name: saved.owner for saved in (await self.read_whole_control()).buckets}
         return self._owners.get(bucket, "")
 
     async def batches(self, after: VersionName | None = None) -> AsyncIterator[list[Item]]:
