@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterator
 
 from dwd.base.errors import Corrupt, DwError
-from dwd.base.ids import job_name, stamp_from_unix_ms
+from dwd.base.ids import Stamp, job_name, stamp_from_unix_ms
 from dwd.base.units import counted
 from dwd.features.backup.catalogue.lookup import advise_on_repo, read_written_stamps
 from dwd.features.backup.context import DrContext
@@ -19,6 +19,7 @@ from dwd.features.backup.restore.history import (
     Restoration,
     incomplete_restores,
     list_incomplete_restores,
+    restorations,
 )
 from dwd.meta.core.fencing import Fence
 from dwd.meta.records import zero_padded_name
@@ -56,7 +57,7 @@ async def update_status(dr: DrContext, fence: Fence, record: Restoration, proof:
         (record.started, stamp_from_unix_ms(record.ended_unix_ms + 1)),
     )
     if spec.versions is not VersionChoice.CONFLICTS and not spec.sample:
-        await dismiss_incomplete(dr, fence, spec)
+        await dismiss_incomplete(dr, fence, spec, None if spec.versions is VersionChoice.NONE else record.recovered)
     if has_loss(record, proof):
         entry = Incomplete(
             job=record.job,
@@ -71,10 +72,15 @@ async def update_status(dr: DrContext, fence: Fence, record: Restoration, proof:
         await incomplete_restores(dr).trim(INCOMPLETE_KEPT_MAX, fence=fence)
 
 
-async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec) -> None:
-    """Removes the incomplete restores within the destination of this one from the status."""
+async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec, recovered: Stamp | None = None) -> None:
+    """Removes the incomplete restores within the destination of this one from the status.
+
+    Those of a later state than `recovered` stay, because an older backup may lack what they have missed.
+    """
     for record in [record async for record in incomplete_restores(dr).each()]:
-        if is_covered(record.value, spec):
+        earlier = await restorations(dr).find(record.name)
+        is_later = recovered is not None and earlier is not None and earlier.value.recovered > recovered
+        if is_covered(record.value, spec) and not is_later:
             await incomplete_restores(dr).remove(record.name, fence=fence)
 
 

@@ -109,9 +109,19 @@ class VersionWriter:
         due = list[Due]()
         for item, slot in zip(items, inspected, strict=True):
             present = slot.content.modified if slot.content else 0
-            if not slot.touched and present <= outdated_until and present < item.content.modified:
+            is_replaceable = not present or (present <= outdated_until and self._is_from_backup(item, present))
+            if not slot.touched and is_replaceable and present < item.content.modified:
                 due.append((item, present))
         await self._write_versions(due)
+
+    def _is_from_backup(self, item: Item, present: int) -> bool:
+        """Returns whether a restore, and no client, has written the object that is older than the item and has its key.
+
+        It is so if the object is older than its bucket, or if the item has once replaced it in this very place.
+        """
+        name, source = item.saved.name, self._source
+        is_in_place = (name.bucket, name.key) == (item.bucket, item.slot.key)
+        return present < self._row.created or (is_in_place and source.view.manifest.cluster == self._dr.cluster)
 
     async def overwrite(self, items: Sequence[Item]) -> None:
         """Makes the latest saved version of each key the one that clients see."""
@@ -182,15 +192,16 @@ class VersionWriter:
             self.unreadable[item.saved.name] = error
 
     async def _hide_older_versions(self, due: Sequence[Due]) -> list[VersionPlacement]:
-        """Returns a delete marker for each key whose newest version is unreadable while an older one is written."""
-        newest = {item.slot.key: item for item, _ in sorted(due, key=lambda entry: entry[0].content.modified)}
-        written = {item.slot.key for item, _ in due if item.saved.name not in self.unreadable}
+        """Returns a delete marker for each key whose newest version is unreadable, if an older one becomes current."""
+        by_age = sorted((item for item, _ in due), key=lambda item: item.content.modified)
+        newest = {item.slot.key: item for item in by_age}
+        written = {item.slot.key: item.content.modified for item in by_age if item.saved.name not in self.unreadable}
         lost = [item for key, item in newest.items() if key in written and item.saved.name in self.unreadable]
         shown = await self._source.inspect(self._row.name, [item.latest_lookup for item in lost])
         return [
             self._place(await _make_delete_marker(self._source, item), 0)
             for item, latest in zip(lost, shown, strict=True)
-            if latest.content is None or latest.content.modified < item.content.modified - 1
+            if latest.content is None or latest.content.modified < written[item.slot.key]
         ]
 
     def _place(

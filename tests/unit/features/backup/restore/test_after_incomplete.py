@@ -1,0 +1,70 @@
+"""Making up for a damaged repository harms no live object, and clears the status only if it has made up for it."""
+
+from __future__ import annotations
+
+import os
+import shutil
+
+import pytest
+
+from dwd.base.versions import Versioning
+from dwd.features.backup.catalogue.entries import Repo, repos
+from dwd.features.backup.catalogue.lookup import require_repo
+from dwd.features.backup.restore.progress import status_lines
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.headers import DEFAULT
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.restore_site import OWNER, Site
+
+pytestmark = pytest.mark.slow
+
+
+async def back_up_and_lose(site: Site, vault, pattern: str) -> None:
+    """Takes a backup, and deletes its new files that match the pattern. The directory `good` has a copy."""
+    before = set(vault.glob(pattern))
+    await site.back_up()
+    shutil.copytree(vault, vault.with_name("good"))
+    for file in set(vault.glob(pattern)) - before:
+        file.unlink()
+
+
+async def restore_with_loss(site: Site, **arguments: str) -> None:
+    row = await site.node.ended(await site.start(**arguments))
+    assert row.error_code == "restore.incomplete", row
+
+
+@pytest.mark.parametrize("is_same_cluster", [True, False])
+async def test_second_restore_does_not_replace_what_clients_wrote(site, fresh, tmp_path, is_same_cluster):
+    there, bucket = (site, "other") if is_same_cluster else (fresh, "photos")
+    arguments = {"bucket": "photos", "to_bucket": bucket}
+    await there.objects.create_bucket(OWNER, bucket, deadline=soon())
+    await there.objects.put(OWNER, bucket, "own", GivenBody(b"in no backup"), headers=DEFAULT, deadline=soon())
+    await site.put("own", b"saved")
+    await back_up_and_lose(site, tmp_path / "vault", "pages/*")
+    await restore_with_loss(there, **arguments)
+    secret = repos(there.parts).decrypt_secret(await require_repo(there.parts, "vault"))
+    await repos(there.parts).put("copy", Repo(location=str(tmp_path / "good"), read_only=True), secret=secret)
+    proof = await there.restore(**arguments)
+    assert (await there.get("own", bucket), proof.kept) == (b"in no backup", 1)
+
+
+async def test_current_version_stays_visible_when_only_older_ones_return(site, tmp_path):
+    await site.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    old, _, new = [await site.put("k", data) for data in (b"old", b"current", os.urandom(30_000))]
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    for info in (old, new):
+        await site.objects.delete_version(OWNER, "photos", "k", info.version, deadline=soon())
+    await restore_with_loss(site)
+    assert (await site.get("k"), await site.get("k", version=old.version)) == (b"current", b"old")
+
+
+async def test_older_backup_does_not_clear_the_status_of_an_incomplete_restore(site, fresh, tmp_path):
+    await site.put("early", b"data")
+    await site.back_up()
+    await site.put("late", os.urandom(30_000))
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    await restore_with_loss(fresh)
+    await fresh.restore(backup="b1")
+    assert "missing versions: 1" in "".join(status_lines(fresh.parts))
+    assert not (await fresh.node.ended(await fresh.start(versions="none", backup="b1"))).error
+    assert not list(status_lines(fresh.parts))
