@@ -100,6 +100,7 @@ async def _find_missing(source: Source, record: Restoration, batch: Sequence[Ite
         if item.absence:
             return describe_version(item.saved, item.absence)._replace(version=item.listed_as)
         is_lacking = state.content is None or (source.spec.overwrite and _is_hidden(item, latest, record))
+        is_lacking |= may_be_unreadable and bool(item.listed_as)  # a read cannot tell whether it has its redundancy
         if not is_lacking and not (may_be_unreadable and not await _is_readable(source, item, state)):
             return None
         reason = await _explain(source, item.saved)

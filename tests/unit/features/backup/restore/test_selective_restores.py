@@ -81,6 +81,16 @@ async def test_versions_that_the_backup_lacks_are_named_and_the_rest_is_restored
     assert await site.get("replaced") == b"saved"
 
 
+async def test_readable_version_that_could_not_be_rewritten_is_counted_and_named(site, tmp_path):
+    await site.put("key", data := os.urandom(100 * KIB))
+    await site.back_up()
+    for pack in (tmp_path / "vault").glob("packs/*"):
+        pack.write_bytes(b"")
+    row = await site.node.ended(job := await site.start(only=await upload(site, "key")))
+    assert "MISSING: 1" in row.error
+    assert ([entry.key for entry in await read_missing(site, job)], await site.get("key")) == (["key"], data)
+
+
 async def test_listed_old_version_does_not_become_current(site, fresh):
     await site.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
     for data in (b"old", b"middle", b"new"):
