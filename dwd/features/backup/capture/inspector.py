@@ -26,8 +26,8 @@ from dwd.features.backup.repository.core.segments import archive_folder_path
 from dwd.features.backup.repository.presence import PresenceCheck
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.sharing import list_other_nodes
-from dwd.features.diagnosis.installation import Probes
 from dwd.runtime.concurrency import fan_out
+from dwd.runtime.disk_probes import Probes
 
 _log = structlog.get_logger("dwd.dr")
 

@@ -17,10 +17,11 @@ from dwd.base.units import MIB
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.api.bundle_files import format_stacks
 from dwd.features.diagnosis.core import normal
-from dwd.features.diagnosis.installation import Examiner, Probes
+from dwd.features.diagnosis.installation import Examiner
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.installation import Installation
+from dwd.runtime.disk_probes import Probes
 from tests.support.fakes.meta_group import CLUSTER
 
 
