@@ -1012,7 +1012,7 @@ groups:
       summary: The target of backup policy {{ $labels.policy }} lacks its newest state
       description: Files of the newest backup or its archive are missing or damaged, or the whole repository is gone. A restore of the latest state would fail or be incomplete.
       command: dwctl backup status {{ $labels.policy }}
-      runbook: docs/how-to/backups.md#verify-backups
+      runbook: docs/how-to/backups.md#back-up-a-cluster
   - alert: BackupDamaged
     expr: max by (cluster, repo, depth) (dwd_backup_verification_failed{depth=~"catalogue|content|restore"}) > 0
     for: 1m

@@ -129,7 +129,7 @@ RULES = (
         diagnosis="Check the policy's alarms, which name a file and the next step.",
         command="dwctl backup status {policy}",
         mitigation="Mount the target or recover its files from a copy. Otherwise, run `dwctl backup run`.",
-        runbook="docs/how-to/backups.md#verify-backups",
+        runbook="docs/how-to/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupDamaged",
