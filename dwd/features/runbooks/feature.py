@@ -10,7 +10,7 @@ _JOBS = "dwd.features.runbooks.wiring:job_kinds"
 
 FEATURE = Feature(
     name="runbooks",
-    needs=("alerting", "backup"),
+    needs=("alerting", "audit", "backup"),
     services=(
         Service(
             name="Runbooks",
