@@ -24,7 +24,7 @@ KeyRange = tuple[str, str, str, str]
 FIELDS = ("bucket", "key", "version")
 RANGE_FIELDS = ("bucket", "key", "last_bucket", "last_key")
 ENTRY_CHARS_MAX = 64 * KIB
-_BETWEEN_ENTRIES = re.compile(r"(?:[\s\ufeff\u200b\x1a,\[\]]+|#[^\n]*\n)++")
+_BETWEEN_ENTRIES = re.compile(r"(?>[\s\ufeff\u200b\x1a,\[\]]+|#[^\n]*\n)++")
 _TABLE = "CREATE TABLE names (bucket, key, version, PRIMARY KEY (bucket, key, version)) WITHOUT ROWID"
 _FORMAT_HINT = 'each line must look like {"bucket": "photos", "key": "cat.jpg", "version": "null"}'
 
