@@ -156,7 +156,8 @@ async def test_drill_counts_for_its_objectives_and_stops_when_an_slo_burns(
     assert [(one.counts.total, one.counts.bad) for one in standings[-2:]] == [(1, 0), (1, 1)]
 
 
-async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) -> None:
+async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage, monkeypatch) -> None:
+    monkeypatch.setattr("dwd.features.slo.drills.TICK_SECONDS", 0)  # or a start after second 58 skips two minutes
     job, parts = await stage.hanging(), stage.node.parts
     ledger = SloReader(parts.meta, parts.clock)
     latency = next(one for one in ledger.catalogue.read_local() if one.indicator is Indicator.LATENCY)
@@ -164,7 +165,7 @@ async def test_drill_stops_after_one_slow_minute_in_a_good_hour(stage: Stage) ->
     cells = [
         TallyCell(series=latency.series, start=minute - ago * MINUTE, total=1_000, bad=0) for ago in range(59, 1, -1)
     ]
-    cells += [TallyCell(series=latency.series, start=minute + ahead * MINUTE, total=100, bad=100) for ahead in (1, 2)]
+    cells += [TallyCell(series=latency.series, start=minute + ahead * MINUTE, total=100, bad=100) for ahead in (0, 1)]
     await parts.meta.control(AddTallies(stream="test", sequence=1, cells=tuple(cells)), deadline=soon())
     async with asyncio.timeout(10):
         report = await stage.report(job)
