@@ -18,7 +18,7 @@ DOCUMENTED = {kind: {name.rstrip("*") for name in arguments} for kind, arguments
 
 def test_reference_lists_what_the_parsers_accept() -> None:
     accepted = {
-        "backup.restore": {*restore._FLAGS, *restore._TEXTS},
+        "backup.restore": {*restore._FLAGS, *restore._TEXTS, *restore._PLACES, *restore._PACING},
         "bucket.copy": copy_job.ARGUMENTS,
         "bucket.profile": profile_job.ARGUMENTS,
         "class.dispose": disposal._ARGUMENTS,
