@@ -27,11 +27,17 @@ TIE_BREAKS = {
 EXTENDED_METHODS = {
     # Only programs call these. dwd never does.
     "AdminMethods.create_iam_group",
+    "AdminMethods.list_backup_policies",
     "AdminMethods.put_oidc_provider",
     "AdminMethods.set_iam_group",
     "AdminMethods.set_ldap",
     "AdminMethods.set_sign_on",
     "AdminMethods.set_user",
+    # A restore passes the new arguments only to objects that it has built itself.
+    "Source.scan",
+    "Sources.reader",
+    "View.read_block",
+    "View.versions",
     # A model's constructor, whose new field is optional.
     "GroupEntry",
 }

@@ -38,7 +38,7 @@ async def list_damaged(context: AdminContext, request: pb.ListDamagedRequest, ro
     loss, notes = await suppose_loss(context, named) if named.ByteSize() else (NO_LOSS, ())
     scan = DamageScan(
         context.regions.objects,
-        context.healing.recount,
+        context.healing.require_recount(),
         context.topology,
         bucket=request.bucket,
         reads_data=request.pages,
