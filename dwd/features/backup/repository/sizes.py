@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import LiteralString
 from contextlib import suppress
 
 from dwd.base.errors import Conflict, Corrupt, VersionRefused
@@ -134,7 +135,7 @@ class SizeCheck:
                 await self._write(_ADD_END, ends)
             self._has_body_ends = True
 
-    async def _write(self, statement: str, sizes: Mapping[str, int]) -> None:
+    async def _write(self, statement: LiteralString, sizes: Mapping[str, int]) -> None:
         await self._database.run(lambda db: db.executemany(statement, sizes.items()).fetchall())
 
     async def _select(self, paths: Iterable[str]) -> dict[str, int]:
