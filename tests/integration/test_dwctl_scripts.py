@@ -50,7 +50,8 @@ def test_real_answers_are_as_the_published_schemas_say(cluster: Cluster, dwctl: 
         if verb in ENDLESS_OR_SLOW | WITHOUT_SCHEMA:
             continue
         ran = dwctl(f"{line} --json")
-        documents = [(verb, one) for one in ran.out.splitlines()] or [("error", one) for one in ran.err.splitlines()]
+        errors = ran.err.splitlines() if ran.code else ()  # an empty list has only its summary on stderr
+        documents = [(verb, one) for one in ran.out.splitlines()] or [("error", one) for one in errors]
         assert not [breach for name, one in documents for breach in breaches(name, json.loads(one))]
         answered += bool(ran.out)
     assert answered > 40

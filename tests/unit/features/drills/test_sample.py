@@ -112,7 +112,8 @@ async def test_damage_fails_the_drill_exactly_when_it_is_in_the_sample(site, tmp
     await damage(site.restored[0][-1])
     _, report, verified = await drill(site, sample="25%", seed="1")
     assert (report.result, report.rto.seconds, verified.outcome) == (Result.FAILED, None, Outcome.FAILED)
-    assert verified.findings[0].startswith("in a sample of 25% (seed 1): packs/")
+    assert verified.findings[0].startswith("in a sample of 25% (seed 1): ")
+    assert all(part in verified.findings[0] for part in ("MISSING: 1", site.restored[0][-1], "packs/"))
 
 
 @pytest.mark.slow
