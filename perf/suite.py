@@ -21,6 +21,7 @@ QUICK = {
     "undo": "--only undo --objects 10_000",
     "store": "--quick",
     "minio": "--quick",
+    "one_node": "--rounds 3 --seconds 1 --starts 2",
     "coding": "--blocks 24",
     "nodes": "--seconds 3 --simulated 1 10 100",
     "consensus": "--quick",
