@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -22,7 +23,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, Unavailable
 from dwd.base.ids import DeviceId
 from dwd.blocks.codec import Piece, map_range_to_fragments, rebuild
-from dwd.blocks.devices.fragments import Fetched, Fragments, Purpose
+from dwd.blocks.devices.fragments import CachedFragments, Fetched, Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
 from dwd.blocks.in_flight import InFlight
@@ -81,6 +82,7 @@ class BlockReader:
         self._balancer = balancer
         self.purpose = purpose
         """The priority sent with each request. Devices throttle repair reads."""
+        self._cache = fragments if purpose is Purpose.CLIENT and isinstance(fragments, CachedFragments) else None
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
@@ -91,6 +93,8 @@ class BlockReader:
         if self.topology.layout_of(block.layout_epoch) is None:
             await self._wait_for_layout(block, deadline)
         profile = parse_scheme(block.profile)
+        if profile.kind is Kind.COPIES and (cached := self._read_cached_copy(block, offset, length)):
+            return cached
         pieces = map_range_to_fragments(profile, block.length, offset, length)
         suspects: list[int] = [-1]
         for suspect in suspects:
@@ -104,6 +108,22 @@ class BlockReader:
         raise Corrupt(
             "blocks.block_checksum", f"checksum mismatch in block {block.block.hex()}", block=block.block.hex()
         )
+
+    def _read_cached_copy(self, block: StoredBlock, offset: int, length: int) -> FetchedPieces | None:
+        """Returns the range if this node's page cache has an intact copy. Any fault is left to the ordinary read."""
+        if self._cache is None:
+            return None
+        length = min(length, block.length - offset)
+        for index, device in locate_fragments(self.topology, block).items():
+            key, fetched = FragmentKey(block.block, index), None
+            with suppress(DwError):
+                fetched = self._cache.cached(device, key, offset, length) if self.is_responsive(device) else None
+            if fetched is not None:
+                head, content = fetched.head, fetched.content
+                matches = not contradicts_row(head, block) and head.key.index == index and len(content) == length
+                is_intact = matches and (length < block.length or crc32c(content) == block.crc32c)
+                return FetchedPieces([content], (index,)) if is_intact else None
+        return None
 
     async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:
         """Waits briefly for this node to receive the layout that the block's metadata row names."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast
+from typing import TYPE_CHECKING, Protocol, TypeAlias, cast, runtime_checkable
 
 from dwd.base.errors import DwError, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
@@ -175,11 +175,19 @@ def _make_unknown_request_error() -> InvalidArgument:
     return InvalidArgument(UNKNOWN_REQUEST, "these fragments cannot be requested in a batch")
 
 
+@runtime_checkable
+class CachedFragments(Protocol):
+    def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        """Serves a client read from this node's page cache, or returns None. Raises Unavailable or StorageFailed."""
+        ...
+
+
 class FragmentRouter:
     """Routes fragment operations to a local device directly, or to another node over RPC."""
 
     def __init__(self, topology: Topology, local: Fragments, remote: NodeFragments) -> None:
         self._topology, self._local, self._remote = topology, local, remote
+        self._cache = local if isinstance(local, CachedFragments) else None
         self.before_delete: Callable[[float], Awaitable[None]] | None = None
         """An optional hook that is awaited before a delete, and may delay or refuse it.
 
@@ -206,6 +214,12 @@ class FragmentRouter:
         if node is None:
             return self._local.get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
         return self._remote.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+
+    def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        """Implements `CachedFragments`."""
+        if self._cache is None or self._node(device) is not None:
+            return None
+        return self._cache.cached(device, key, offset, length)
 
     async def get_many(
         self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose

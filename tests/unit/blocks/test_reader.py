@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from dwd.base.blocks import Owner
-from dwd.base.errors import Busy, DwError
+from dwd.base.errors import Busy, Corrupt, DwError
 from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
@@ -101,3 +101,34 @@ async def test_a_silent_device_is_passed_over_when_it_turned_slow_between_two_wa
         monkeypatch.setattr(Latencies, "read_hedge_seconds", lambda *_: 0.0)
         views = await store.read(block, owner=OWNER, offset=0, length=len(BIG), deadline=cluster.soon)
         assert b"".join(views) == BIG
+
+
+@pytest.mark.parametrize("fault", ["none", "flipped", "stale row"])
+async def test_local_copy_is_read_without_a_request_unless_it_is_wrong(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        store, content = cluster.stores[NodeId(1)], BIG[:65_536]
+        block = await store.write(content, policy=Policy(profile="replica-2"), owner=OWNER, deadline=cluster.soon)
+
+        async def read(offset, length):
+            return b"".join(await store.read(block, owner=OWNER, offset=offset, length=length, deadline=cluster.soon))
+
+        assert await read(0, len(content)) == content
+        if fault == "stale row":
+            block = replace(block, crc32c=block.crc32c ^ 1)
+            with pytest.raises(Corrupt):
+                await read(10, 20)
+            return
+        if fault == "none":
+            monkeypatch.delattr(FragmentRouter, "get")
+        else:
+            (volume,) = (path for path in cluster.device(*cluster.devices_of(NodeId(1))).path.rglob("volume-*"))
+            with volume.open("r+b") as file:
+                file.seek(file.read(1 << 20).index(content[:64]) + 15)
+                file.write(bytes([content[15] ^ 1]))
+        assert [await read(0, 1 << 20), await read(10, 20), await read(65_000, 9_999)] == [
+            content,
+            content[10:30],
+            content[65_000:],
+        ]
