@@ -76,7 +76,10 @@ async def handle_batch(exchange: Exchange) -> Reply:
     async def delete(index: int) -> None:
         outcomes[index] = await _delete_batch_item(exchange, batch.items[index])
 
-    await for_each_concurrent(range(len(outcomes)), delete, at_once=min(AT_ONCE, len(outcomes)))
+    if len(outcomes) == 1:  # some clients delete every object this way, and a task would only add to the cost
+        await delete(0)
+    else:
+        await for_each_concurrent(range(len(outcomes)), delete, at_once=min(AT_ONCE, len(outcomes)))
     results, bucket = [result for result in outcomes if result is not None], exchange.head.bucket
     touched = [
         Touched(
