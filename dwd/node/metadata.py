@@ -237,6 +237,7 @@ def _build_options(node_context: NodeContext) -> HostOptions:
         election_ticks=raft.election_ticks,
         heartbeat_ticks=raft.heartbeat_ticks,
         thrifty=raft.thrifty,
+        rounds_await_apply=not choose_shard_processes(node_context.settings),
         lease_reads=raft.lease_reads,
         relay_above=raft.relay_above,
         relay_fan_out=raft.relay_fan_out,

@@ -39,6 +39,11 @@ class HostOptions:
     inbox_max: int = 16_384
     """The limit on received Raft messages that await processing. Further ones are dropped, which Raft tolerates."""
     propose_batch_max: int = 1_024
+    rounds_await_apply: bool = True
+    """Whether a group's only voter starts a round of proposals only when the last one is applied.
+
+    That makes batches larger, and keeps the threads of one process from competing for the GIL.
+    """
     writes_in_flight: int = 2
     """The limit on concurrent log writes. Further work is batched into the next write."""
     hand_over_seconds: float = 2.0

@@ -129,6 +129,10 @@ class Node:
         configure.propose_configuration(self._state, proposal, change, unix_ms=unix_ms)
         check(self._state)
 
+    def get_sole_voter_read_index(self) -> LogIndex | None:
+        """Returns the read index if this replica leads as the only voter, and so has nobody to ask."""
+        return reading.get_sole_voter_index(self._state)
+
     def read_index(self, read: ReadId) -> None:
         """Requests the index at which a linearizable read may be served. It works in any role.
 

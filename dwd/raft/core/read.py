@@ -54,6 +54,14 @@ def read_index(state: State, read: ReadId) -> None:
         _forward_read(state, local_read)
 
 
+def get_sole_voter_index(state: State) -> LogIndex | None:
+    """Returns the index that a round would confirm without any message, or None if the read needs a round."""
+    is_established = state.role is Role.LEADER and state.commit >= state.term_start and not state.witness
+    halves = state.configurations.halves
+    is_sole = len(halves) == 1 and len(halves[0]) == 1 and state.replica in halves[0]
+    return state.commit if is_established and is_sole else None
+
+
 def _make_full_error() -> Busy:
     return Busy("raft.reads_full", "too many reads are waiting for a read index", hint="try again")
 

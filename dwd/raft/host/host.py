@@ -250,6 +250,8 @@ class Host(HostView):
         replica = self._require_replica(group)
         if replica.quarantined is not None:
             raise make_quarantined_error(group)
+        if not self._engine.pulse.is_quiet and replica.try_read_at_once():
+            return replica.applier.applied
         future: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
         replica.reads.add(deadline, future)
         self._engine.mark_ready(group)

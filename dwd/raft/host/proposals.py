@@ -5,7 +5,8 @@ the log. Only an appended proposal can take effect. It is tracked until its log 
 
 Proposals go to the core in batches, called rounds. While one round is uncommitted, new proposals wait for the next.
 Under load, messages, log writes and transactions therefore become larger rather than more frequent. A full batch
-(`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait.
+(`ROUND_COUNT` proposals or `ROUND_BYTES`) does not wait. A group's only voter commits quickly, so it also waits until
+the round is applied (`HostOptions.rounds_await_apply`).
 
 Invariants:
 * At most `limit` proposals are tracked. Further callers get Busy.
@@ -98,6 +99,13 @@ class Proposals:
         """Returns whether the waiting proposals should go to the core now."""
         if not (self._uncommitted or self._handed):
             return bool(self._waiting)
+        return self.is_round_full()
+
+    def has_unapplied(self) -> bool:
+        """Returns whether a caller waits for a proposal that is in the log."""
+        return bool(self._placed)
+
+    def is_round_full(self) -> bool:
         return len(self._waiting) >= ROUND_COUNT or self._waiting_bytes >= ROUND_BYTES
 
     def take_batch(self, count_max: int) -> list[Proposal]:

@@ -35,6 +35,17 @@ def test_mirror_becomes_the_only_voter_through_a_joint_configuration():
     assert [message.target for message in leader.take(TimeoutNow)] == [MIRROR]
 
 
+def test_voter_stops_reading_alone_once_it_begins_to_hand_over():
+    leader = lead()
+    assert leader.node.get_sole_voter_read_index() == leader.node.status().commit
+    leader.node.hand_over_vote(MIRROR)
+    answer_heartbeat(leader)
+    for _ in range(3):
+        assert leader.node.get_sole_voter_read_index() is None
+        leader.acknowledge()
+    assert lead(voters=3).node.get_sole_voter_read_index() is None
+
+
 def test_voter_keeps_its_vote_and_goes_on_when_the_mirror_does_not_answer():
     leader = lead()
     leader.propose()

@@ -13,6 +13,7 @@ from structlog.testing import capture_logs
 from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId, Term, hex_id
 from dwd.raft.core.types import Role
+from dwd.raft.host.replica import READS_PER_TURN
 from tests.support.fakes.raft_cluster import GROUP, PATIENT, TestCluster, soon, stand
 from tests.support.fakes.waiting import until
 
@@ -136,3 +137,25 @@ async def test_log_names_the_leader_as_people_see_it_and_leaves_this_node_to_the
     elected = [line for line in lines if line["event"] == "leadership changed"]
     assert hex_id(leader.id) in {line["leader_node"] for line in elected}
     assert not [line for line in lines if "node" in line]
+
+
+async def test_only_voter_reads_without_a_round_but_lets_other_tasks_run(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        written, loop, turns = await cluster.put("a", "1"), asyncio.get_running_loop(), []
+        for _ in range(3 * READS_PER_TURN):
+            marker = loop.call_soon(turns.append, None)
+            assert await cluster.node(1).host.read_index(GROUP, deadline=soon()) == written.index
+            marker.cancel()
+        assert len(turns) == 3
+
+
+async def test_only_voter_reads_only_after_applying_what_is_committed(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        await cluster.put("a", "1")
+        node = cluster.node(1)
+        node.machines[GROUP].gate.clear()
+        _ = cluster.spawn(node.host.propose(GROUP, b"a=2", deadline=soon()))
+        await until(lambda: node.host.status(GROUP).commit > node.host.applied(GROUP), "the commit")
+        asyncio.get_running_loop().call_soon(node.machines[GROUP].gate.set)
+        await node.host.read_index(GROUP, deadline=soon())
+        assert node.value("a") == "2"

@@ -153,3 +153,20 @@ async def test_leader_tells_how_much_its_slowest_follower_lacks(tmp_path: Path) 
             ((lag, labels),) = FOLLOWER_LAG.readings()
         assert (lag >= 5, labels) == (True, (("group", str(GROUP)),))
         assert not list(FOLLOWER_LAG.readings())
+
+
+async def test_only_voter_gathers_proposals_while_a_round_is_applied(tmp_path: Path) -> None:
+    async with TestCluster(tmp_path, 1) as cluster:
+        await cluster.put("warm", "up")
+        node = cluster.node(1)
+        machine, before = node.machines[GROUP], node.log.writes
+        machine.gate.clear()
+        calls = [cluster.spawn(node.host.propose(GROUP, b"a=0", deadline=soon()))]
+        await until(lambda: node.host.status(GROUP).commit > node.host.applied(GROUP), "the first to commit")
+        for number in range(5):
+            calls.append(cluster.spawn(node.host.propose(GROUP, b"k%d=1" % number, deadline=soon())))
+            for _ in range(20):
+                await asyncio.sleep(0)
+        machine.gate.set()
+        await asyncio.gather(*calls)
+        assert (node.log.writes - before, machine.batches[-2:]) == (2, [1, 5])
