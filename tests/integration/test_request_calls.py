@@ -1,0 +1,44 @@
+"""A small request to one node at its defaults stays within a number of function calls.
+
+Unlike time, that number does not depend on the machine. It covers the event loop's thread, and includes built-in
+functions. To see which calls were added, run `python -m perf.api.bench_cost --against TREE --functions 30`.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from perf.harness.meter import Meter
+from perf.peers.single_servers import Quickstart
+from tests.support.s3.second_servers import SecondServer
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+CALLS_MAX = {"put": 1_900, "get": 770}
+"""A PUT takes about 1,520 and a GET 700. On a slow machine, more background work falls into the PUTs."""
+REQUESTS, ROUNDS = 200, 3
+BODY = bytes(range(256)) * 16
+
+
+def test_small_put_and_get_stay_within_their_calls(tmp_path):
+    node = Quickstart(tmp_path / "node", environment=Meter.environment(tmp_path / "counts"))
+    try:
+        node.up()
+        meter = Meter({"node": node.pids[0]}, tmp_path / "counts")
+        keys = {name: node.s3[name] for name in ("endpoint", "access_key", "secret_key")}
+        s3 = SecondServer(name="dwd", **keys).client()
+        s3.create_bucket(Bucket="small")
+        send = {
+            "put": lambda key: s3.put_object(Bucket="small", Key=key, Body=BODY),
+            "get": lambda key: s3.get_object(Bucket="small", Key=key)["Body"].read(),
+        }
+
+        def count_calls(verb, turn):
+            with meter.profiled() as calls:
+                for number in range(REQUESTS):
+                    send[verb](f"{turn}/{number}")
+            return sum(count // REQUESTS for count in calls.values())  # the division drops most background work
+
+        least = {verb: min(count_calls(verb, turn) for turn in range(ROUNDS)) for verb in CALLS_MAX}
+    finally:
+        node.down()
+    assert all(CALLS_MAX[verb] / 2 < calls <= CALLS_MAX[verb] for verb, calls in least.items()), least
