@@ -7,6 +7,7 @@ the lowest and the highest. `minio` must be on PATH. `--against TREE` measures a
 from __future__ import annotations
 
 import argparse
+import compileall
 import contextlib
 import sys
 import tempfile
@@ -23,7 +24,7 @@ from perf.harness.cluster import Store
 from perf.harness.report import case_name
 from perf.harness.warm_up import warm_up
 from perf.peers.minio import MinIO
-from perf.peers.single_servers import Floor, PlainMinIO, Quickstart, SingleServer
+from perf.peers.single_servers import THIS_TREE, Floor, PlainMinIO, Quickstart, SingleServer
 
 CLIENTS = 16
 OF_MINIO = {
@@ -107,6 +108,8 @@ def main() -> None:
         for case in OF_MINIO
         if case.size in options.sizes and case.concurrency in options.concurrencies and case.verb in options.verbs
     ]
+    for tree in (THIS_TREE, *options.against):  # as an installation does
+        _ = compileall.compile_dir(tree / "dwd", quiet=1)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as name, contextlib.ExitStack() as ending:
         scratch = Path(name)
         others = [Quickstart(scratch / f"other-{at}", tree.resolve()) for at, tree in enumerate(options.against)]
