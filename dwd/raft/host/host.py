@@ -51,6 +51,8 @@ _log = structlog.get_logger("dwd.raft")
 
 HOUSEKEEPING_TICKS = 10
 """The number of timer ticks between checks for log compaction and cleanup."""
+READS_PER_TURN = 8
+"""One of this many reads that need no round still yields, so that a caller that reads in a loop lets others run."""
 
 
 class Host(HostView):
@@ -87,7 +89,7 @@ class Host(HostView):
         self._clock = clock
         self._on_fatal = on_fatal
         self._fatal = self._stopped = False
-        self._ticks = 0
+        self._ticks = self._reads_at_once = 0
         self._leaderships: dict[GroupId, Leadership] = {}
         self._tasks = Tasks("raft.host", self._on_task_failure)
         rejections = RejectionLog(clock)
@@ -251,7 +253,11 @@ class Host(HostView):
         if replica.quarantined is not None:
             raise make_quarantined_error(group)
         if not self._engine.pulse.is_quiet and replica.try_read_at_once():
-            return replica.applier.applied
+            index = replica.applier.applied
+            self._reads_at_once += 1
+            if self._reads_at_once % READS_PER_TURN == 0:
+                await asyncio.sleep(0)
+            return index
         future: asyncio.Future[LogIndex] = asyncio.get_running_loop().create_future()
         replica.reads.add(deadline, future)
         self._engine.mark_ready(group)

@@ -35,9 +35,6 @@ from dwd.raft.telemetry import LEADER_CHANGES, PROPOSALS, RESEEDED
 from dwd.raft.transport import Absence, Absent, Beat, Nap, NapReply, Pace, Parcel
 from dwd.runtime import changes
 
-READS_PER_TURN = 8
-"""One of this many reads on a group's only voter takes a read round, and so yields to the event loop."""
-
 _log = structlog.get_logger("dwd.raft")
 
 
@@ -66,7 +63,6 @@ class Replica:
         self.leadership = leadership
         self.handover = Handover(group)
         self.joint_waits = JointWaits()
-        self._reads_at_once = 0
         self.proposals = Proposals(group, options.proposals_max)
         self.reads = Reads(
             group,
@@ -190,16 +186,12 @@ class Replica:
         return proposals.is_round_due()
 
     def try_read_at_once(self) -> bool:
-        """Returns whether a linearizable read may use the state machine now, without a read round.
-
-        It regularly says no, so that a caller that reads in a loop lets other tasks run.
-        """
+        """Returns whether a linearizable read may use the state machine now, without a read round."""
         index = self.core.get_sole_voter_read_index()
         if index is None or index > self.applier.applied or self.dormant:
             return False
-        self._reads_at_once += 1
         self.mark_used()
-        return self._reads_at_once % READS_PER_TURN != 0
+        return True
 
     def _begin_reads(self) -> None:
         """Requests one read index for all queued local reads, unless such a request is already in flight."""

@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId, Term, hex_id
 from dwd.raft.core.types import Role
-from dwd.raft.host.replica import READS_PER_TURN
+from dwd.raft.host.host import READS_PER_TURN
 from tests.support.fakes.raft_cluster import GROUP, PATIENT, TestCluster, soon, stand
 from tests.support.fakes.waiting import until
 
