@@ -191,6 +191,11 @@ class Latencies:
             record.breaker.record_success()
         return record.breaker.allows(self._clock.monotonic())
 
+    def is_healthy(self, device: DeviceId) -> bool:
+        """Returns whether the device's circuit breaker is closed, and the device is not slow."""
+        record = self._records.get(device)
+        return record is None or (record.breaker.state is BreakerState.CLOSED and not self.is_slow(device))
+
     def is_slow(self, device: DeviceId) -> bool:
         """Returns whether the device was recently several times slower than the median device."""
         record = self._records.get(device)

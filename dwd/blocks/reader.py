@@ -110,20 +110,24 @@ class BlockReader:
         )
 
     def _read_cached_copy(self, block: StoredBlock, offset: int, length: int) -> FetchedPieces | None:
-        """Returns the range if this node's page cache has an intact copy. Any fault is left to the ordinary read."""
-        if self._cache is None:
+        """Returns the range if this node has exactly one copy, on a healthy device, and intact in the page cache.
+
+        Everything else is left to the ordinary read, which reports damage, takes turns among copies and probes devices.
+        """
+        views, node = self.topology.devices(), self.topology.local_node
+        where = locate_fragments(self.topology, block).items()
+        local = [(index, device) for index, device in where if device in views and views[device].node == node]
+        if self._cache is None or len(local) != 1:
             return None
-        length = min(length, block.length - offset)
-        for index, device in locate_fragments(self.topology, block).items():
-            key, fetched = FragmentKey(block.block, index), None
+        (index, device), length, fetched = local[0], min(length, block.length - offset), None
+        if views[device].health is DeviceHealth.UP and self.latencies.is_healthy(device):
             with suppress(DwError):
-                fetched = self._cache.cached(device, key, offset, length) if self.is_responsive(device) else None
-            if fetched is not None:
-                head, content = fetched.head, fetched.content
-                matches = not contradicts_row(head, block) and head.key.index == index and len(content) == length
-                is_intact = matches and (length < block.length or crc32c(content) == block.crc32c)
-                return FetchedPieces([content], (index,)) if is_intact else None
-        return None
+                fetched = self._cache.cached(device, FragmentKey(block.block, index), offset, length)
+        if fetched is None or contradicts_row(fetched.head, block) or fetched.head.key.index != index:
+            return None
+        content = fetched.content
+        is_intact = len(content) == length and (length < block.length or crc32c(content) == block.crc32c)
+        return FetchedPieces([content], (index,)) if is_intact else None
 
     async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:
         """Waits briefly for this node to receive the layout that the block's metadata row names."""
@@ -402,13 +406,9 @@ class _BlockRead:
         )
 
     def _count_surviving_fragments(self) -> int:
-        """Counts the fragments that may be intact. A local device that is down has failed, because its node is up."""
-        views, local = self.reader.topology.devices(), self.reader.topology.local_node
-        gone = {
-            device
-            for device, view in views.items()
-            if view.health is DeviceHealth.LOST or (view.health is DeviceHealth.DOWN and view.node == local)
-        }
+        """Counts the fragments that may be intact."""
+        views = self.reader.topology.devices().values()
+        gone = {view.device for view in views if view.health is DeviceHealth.LOST or view.has_failed}
         return sum(index not in self._unusable and device not in gone for index, device in self._where.items())
 
 

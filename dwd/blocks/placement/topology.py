@@ -54,6 +54,8 @@ class DeviceView:
     writable: bool = True
     """Whether the device accepts new fragments while it is up. False if it is draining or read-only."""
     free_space: FreeSpace = FreeSpace.AMPLE
+    has_failed: bool = False
+    """Whether it is down because it has failed itself, and not just because its node is away."""
 
     @property
     def is_placeable(self) -> bool:

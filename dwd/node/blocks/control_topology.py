@@ -94,6 +94,7 @@ def _build_device_view(topology: Topology, row: DeviceRow, spared_until_ms: int)
         down_since_ms=down_since,
         changed_ms=stamp_ms(max(row.state_since, node.liveness_since if node is not None else row.state_since)),
         spared_until_ms=spared_until_ms,
+        has_failed=row.state is DeviceState.FAILED,
         free_space=read_free_space(topology, row.device, row.node),
         writable=(
             not row.draining

@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +18,7 @@ from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
 from dwd.blocks.devices.fragments import Fetched, FragmentRouter
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.latency import Latencies
 from tests.support.fakes.memory_blocks import MemoryCluster
 
@@ -123,12 +126,45 @@ async def test_local_copy_is_read_without_a_request_unless_it_is_wrong(
         if fault == "none":
             monkeypatch.delattr(FragmentRouter, "get")
         else:
-            (volume,) = (path for path in cluster.device(*cluster.devices_of(NodeId(1))).path.rglob("volume-*"))
-            with volume.open("r+b") as file:
-                file.seek(file.read(1 << 20).index(content[:64]) + 15)
-                file.write(bytes([content[15] ^ 1]))
+            flip_byte(cluster.device(*cluster.devices_of(NodeId(1))), content)
         assert [await read(0, 1 << 20), await read(10, 20), await read(65_000, 9_999)] == [
             content,
             content[10:30],
             content[65_000:],
         ]
+
+
+@pytest.mark.parametrize("bad", [0, 1])
+async def test_damage_to_either_of_two_local_copies_is_reported(tmp_path: Path, bad: int) -> None:
+    async with MemoryCluster(tmp_path, nodes=1, devices=2) as cluster:
+        store, content = cluster.stores[NodeId(1)], BIG[:65_536]
+        block = await store.write(content, policy=Policy(profile="replica-2"), owner=OWNER, deadline=cluster.soon)
+        read = partial(store.read, block, owner=OWNER, offset=0, length=len(content), deadline=cluster.soon)
+        await read()
+        flip_byte(cluster.device(locate_fragments(store.reader.topology, block)[bad]), content)
+        store.reader.reports = reports = Mock()
+        store.reader.rank_sources = lambda _: [bad, 1 - bad]  # otherwise the balancer decides when its turn comes
+        for _ in range(20):  # a hedged request can win before the damaged copy has answered
+            assert b"".join(await read()) == content
+        reports.add.assert_called_with(block, OWNER, bad, "corrupt")
+
+
+async def test_reads_of_a_cached_copy_close_an_open_circuit_breaker(tmp_path: Path) -> None:
+    async with MemoryCluster(tmp_path, nodes=1) as cluster:
+        store, (device,) = cluster.stores[NodeId(1)], cluster.devices_of(NodeId(1))
+        block = await store.write(BIG[:65_536], policy=Policy(profile="none"), owner=OWNER, deadline=cluster.soon)
+        read = partial(store.read, block, owner=OWNER, offset=0, length=block.length, deadline=cluster.soon)
+        await read()
+        for _ in range(FAILURES_MAX):
+            store.latencies.record_start(device)
+            store.latencies.record_failure(device)
+        store.latencies._records[device].breaker.due = 0
+        await read()
+        assert store.latencies.is_healthy(device)
+
+
+def flip_byte(device, content):
+    (volume,) = device.path.rglob("volume-*")
+    with volume.open("r+b") as file:
+        file.seek(file.read(1 << 20).index(content[:64]) + 15)
+        file.write(bytes([content[15] ^ 1]))

@@ -170,12 +170,13 @@ async def test_a_failed_read_tells_a_lost_block_from_one_that_is_away(tmp_path: 
             block = replace(block, missing=(2,))
         elif third == "failed":
             await holder(cluster, block, 2).close()
-            cluster.topology.set_health(devices[2], DeviceHealth.DOWN)
+            views = cluster.topology.views
+            views[devices[2]] = replace(views[devices[2]], health=DeviceHealth.DOWN, has_failed=True)
         else:
             cluster.kill(nodes[2])
             cluster.topology.set_health(devices[2], DeviceHealth.LOST if third == "retired" else DeviceHealth.DOWN)
         with pytest.raises(Unavailable) as raised:
-            await get(cluster, block, node=nodes[2 if third == "failed" else 5])
+            await get(cluster, block, node=nodes[5])
         assert raised.value.fields[KNOWN_LOST] == (third != "away")
 
 
