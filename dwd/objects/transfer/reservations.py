@@ -40,7 +40,8 @@ class Reservation:
         return key.startswith(self.prefixes) or key in self.keys
 
     def overlaps(self, *prefixes: str) -> bool:
-        return any(self.holds(prefix) or own.startswith(prefix) for prefix in prefixes for own in self.prefixes)
+        owned = (*self.prefixes, *self.keys)
+        return any(self.holds(prefix) or own.startswith(prefix) for prefix in prefixes for own in owned)
 
 
 def is_same_server(view: ControlView, first: str, second: str) -> bool:

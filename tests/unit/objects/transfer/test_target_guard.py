@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -81,6 +82,11 @@ async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
     assert await (await guard.protect(specs[1], 1, sides.far)).find("a")
     with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
         await guard.protect(specs[2], 2, sides.far)
+
+
+def test_single_key_overlaps_its_prefixes_but_no_longer_key():
+    reserved = replace(PACKS, keys=("repo/reserve",))
+    assert [reserved.overlaps(f"repo/{prefix}") for prefix in ("res", "reserve", "reserved")] == [True, True, False]
 
 
 def test_remotes_are_the_same_server_by_their_address():
