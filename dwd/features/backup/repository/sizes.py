@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import LiteralString
 from contextlib import suppress
+from typing import LiteralString
 
 from dwd.base.errors import Conflict, Corrupt, VersionRefused
 from dwd.base.units import counted
@@ -36,6 +36,7 @@ TABLES_READ_MAX = 64
 BODIES_HEADER_BYTES = len(HEAD_2) + 8
 _SCHEMA = "CREATE TABLE sizes (path TEXT PRIMARY KEY, size INT) WITHOUT ROWID"
 _ADD_ENTRIES = "INSERT INTO sizes VALUES (?1, ?2) ON CONFLICT DO UPDATE SET size = size + ?2"
+_SELECT_SIZE = "SELECT path, size FROM sizes WHERE path = ?"
 _ADD_END = "INSERT INTO sizes VALUES (?1, ?2) ON CONFLICT DO UPDATE SET size = max(size, ?2)"
 
 
@@ -139,8 +140,8 @@ class SizeCheck:
         await self._database.run(lambda db: db.executemany(statement, sizes.items()).fetchall())
 
     async def _select(self, paths: Iterable[str]) -> dict[str, int]:
-        statement, values = "SELECT path, size FROM sizes WHERE path = ?", [(path,) for path in paths]
-        return await self._database.run(lambda db: dict(db.executemany(statement, values)))
+        values = [(path,) for path in paths]
+        return await self._database.run(lambda db: dict(db.executemany(_SELECT_SIZE, values)))
 
 
 def _is_block_pack(path: str) -> bool:

@@ -199,6 +199,7 @@ async def _read_content(dr: DrContext, name: str) -> _Content:
 
 
 def _unpack(packed: bytes) -> _Content:
+    # nosemgrep: unbounded-read - this cluster compressed and encrypted it
     versions, ranges = json.loads(zlib.decompress(packed))
     return _Content([ListedVersion(*each) for each in versions], [ListedRange(*each) for each in ranges])
 
