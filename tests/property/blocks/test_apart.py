@@ -75,6 +75,8 @@ class Devices:
             case State.DOWN | State.DEAD | State.SHUT:
                 raise Unavailable("rpc.unavailable", "nobody there")
 
+    cached = None  # these devices have no page cache
+
     def __getattr__(self, name: str) -> Any:
         raise AssertionError(f"a write does not call {name}")
 
