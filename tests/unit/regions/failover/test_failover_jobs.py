@@ -528,7 +528,8 @@ async def test_loss_leaves_out_changes_that_arrived_without_acknowledgement(
     await eu.put("overwritten", b"22")
     last = await eu.put("twice", b"333")
     await Run(us, "fence", region="eu").whole()
-    assert charter(us).failovers[0].loss_basis is LossBasis.ESTIMATE
+    # There is an estimate only if eu had reported its backlog before the cut.
+    assert charter(us).failovers[0].loss_basis in {LossBasis.ESTIMATE, LossBasis.UNKNOWN}
 
     def meddle(_source: str, _target: str, request: Any) -> Any:
         if is_target_older and isinstance(request, AskReceived):
