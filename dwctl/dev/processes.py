@@ -19,6 +19,7 @@ from dwd.base.escaping import quote_for_shell
 
 STOP_SECONDS = 15.0
 COMMAND_SECONDS = 60.0
+EXEC_SECONDS = 5.0
 POLL_SECONDS = 0.05
 LOG_TAIL_LINES = 15
 
@@ -136,6 +137,10 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
             cwd=folder.node(name),
         )
     write_atomically(folder.pid_file(name), f"{process.pid}\n")
+    # Linux shows the command line a moment after Popen returns. Until then, the daemon would count as exited.
+    deadline = time.monotonic() + EXEC_SECONDS
+    while live_pid(folder, name) is None and process.poll() is None and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
     return process.pid
 
 

@@ -206,6 +206,24 @@ def test_ended_daemon_is_told_with_the_end_of_its_log(folder: DevFolder, monkeyp
         cluster.wait_ready(folder, [load_plan(folder).nodes[0]], lambda _text: None)
 
 
+def test_started_daemon_counts_as_running_although_its_command_line_appears_late(
+    folder: DevFolder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    become(monkeypatch, "import time; time.sleep(60)")
+    read_bytes, empty_reads = Path.read_bytes, [b"", b""]
+
+    def read_late(path):
+        is_new = folder.pid_file("n1").exists() and path.name == "cmdline"
+        return empty_reads.pop() if is_new and empty_reads else read_bytes(path)
+
+    monkeypatch.setattr(Path, "read_bytes", read_late)
+    pid = processes.start(folder, "n1")
+    try:
+        assert processes.live_pid(folder, "n1") == pid
+    finally:
+        os.kill(pid, signal.SIGKILL)
+
+
 def test_failed_command_is_told_in_its_own_words(folder: DevFolder, monkeypatch: pytest.MonkeyPatch) -> None:
     become(monkeypatch, "import sys; sys.stderr.write('token used ' + sys.stdin.read()); sys.exit(7)")
     with pytest.raises(DwError, match="token used SECRET"):
