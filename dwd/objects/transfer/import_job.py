@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import JobId, job_name
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -39,6 +39,8 @@ from dwd.objects.transfer.version_differences import VersionComparison
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 COUNT, COPY = "count", "copy"
+MANY_FAILURES = 10_000
+"""A job that ends with more failures than this has an error code of its own."""
 SWEEPS_MAX = 3
 """The limit on verification sweeps. While clients write to the source, every sweep may find new changes."""
 FAILURES_CHARACTERS_MAX = 700
@@ -203,21 +205,21 @@ async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_
     _record_summary(job, target, tally, sweep.noun)
 
 
-def _build_incomplete_error(job: RunningJob, tally: SweepProgress, sweep: Sweep) -> Conflict:
+def _build_incomplete_error(job: RunningJob, tally: SweepProgress, sweep: Sweep) -> DwError:
     differ = counted(tally.failed, "version differs", "versions differ", commas=True)
     summary = differ if sweep.noun == "version" else f"{tally.failed:,} of {tally.objects:,} objects were not copied"
     missing = tally.failed - sweep.extra_failures
     kept = f", {tally.kept:,} newer in the target" if tally.kept else ""
     extra = f", and {sweep.extra_failures:,} more only in the target" if sweep.extra_failures else ""
     counts = f"{tally.objects - tally.kept - missing:,} identical{kept}, {missing:,} missing or different{extra}"
-    return Conflict(
-        "transfer.incomplete",
-        f"{summary}: {_join_failures(tally)}",
-        hint=(
-            f"{counted(tally.objects, sweep.noun, commas=True)} in the source: {counts}; {_describe_listing(job)}; "
-            "fix the cause and start the job again"
-        ),
+    message = f"{summary}: {_join_failures(tally)}"
+    hint = (
+        f"{counted(tally.objects, sweep.noun, commas=True)} in the source: {counts}; {_describe_listing(job)}; "
+        "fix the cause and start the job again"
     )
+    if tally.failed > MANY_FAILURES:
+        return DwError("transfer.too_many_troubles", message, hint=hint)
+    return Conflict("transfer.incomplete", message, hint=hint)
 
 
 def _join_failures(tally: SweepProgress) -> str:

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import JobId
 from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
 from dwd.objects.transfer import differences, lookup
@@ -45,6 +45,16 @@ async def test_counts_add_up_and_every_missing_object_is_listed(sides, monkeypat
     listed = [(entry.key, entry.kind) for entry in await list_all(ImportKind(sides), PAIR)]
     assert listed == [*((key, "missing") for key in lost), ("newer", "newer")]
     assert set(await held(sides.near)) == {"newer", "z"}
+
+
+@pytest.mark.parametrize(("limit", "code"), [(2, "transfer.too_many_troubles"), (3, "transfer.incomplete")])
+async def test_very_many_failures_keep_their_error_code_and_stop_nothing(sides, monkeypatch, limit, code) -> None:
+    monkeypatch.setattr("dwd.objects.transfer.import_job.MANY_FAILURES", limit)
+    await fill(sides.far, dict.fromkeys("abcz", b"source"))
+    sides.far.failures = {key: [PermissionDenied("remote.denied", "no")] for key in "abc"}
+    with pytest.raises(DwError, match="3 of 4 objects were not copied") as caught:
+        await carry_out(ImportKind(sides), PAIR)
+    assert (caught.value.code, set(await held(sides.near))) == (code, {"z"})
 
 
 @pytest.mark.parametrize("token", ["x", "[]", '[false,"",-1]', '[0,"",0]'])
