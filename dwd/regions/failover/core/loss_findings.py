@@ -10,10 +10,10 @@ from dwd.cluster.survival.core.verdict import Need, Outcome, Verdict, rank_outco
 from dwd.regions.failover.core.facts import Weakness
 from dwd.regions.failover.core.inventory import Direction, Finding
 from dwd.regions.failover.core.region_loss import BucketVerdict, LossReport
-from dwd.regions.failover.core.trial_results import TrialReport, describe_age
+from dwd.regions.failover.core.trial_results import TrialReport, describe_age, describe_not_fresh
 from dwd.regions.failover.trials.settings import TRIAL_BUDGET
 
-BUCKETS, MAJORITY, TRIALS = "buckets", "majority", "trials"
+BUCKETS, MAJORITY, TRIALS, FRESHNESS = "buckets", "majority", "trials", "freshness"
 BUCKETS_NAMED_MAX = 10
 VERDICT_BUCKETS_MAX = 1_000
 
@@ -53,9 +53,13 @@ def find_trial_gaps(direction: Direction, trials: TrialReport | None) -> Iterato
         return
     for gap in trials.gaps:
         yield direction.report(TRIALS, f"{target} {gap.problem}", gap.command)
-    if trials.is_budget_spent:
+    more = f"dwctl settings set {TRIAL_BUDGET.name} REQUESTS"
+    if trials.not_fresh:
+        command = more if trials.is_budget_spent else "dwctl failover readiness"
+        yield direction.report(FRESHNESS, f"in {target}, {describe_not_fresh(trials)}", command, warn=False)
+    elif trials.is_budget_spent:
         problem = f"{target} has used this hour's requests to tiers and Vault, so some trials were not repeated"
-        yield direction.report(TRIALS, problem, f"dwctl settings set {TRIAL_BUDGET.name} REQUESTS", warn=False)
+        yield direction.report(TRIALS, problem, more, warn=False)
 
 
 def summarize_loss(report: LossReport, findings: Iterable[Finding]) -> Verdict:

@@ -21,6 +21,7 @@ BUCKET_STALE_MS = 24 * HOUR_MS
 NAMES_MAX = 5_000
 """The most bucket names in one report. A gap whose names do not fit applies to every bucket."""
 FAILED_BUCKETS_MAX = 50
+NOT_FRESH_MAX = 5
 AGAIN = "dwctl failover readiness # continues the trials"
 
 
@@ -91,6 +92,8 @@ class TrialReport:
     newest_ms: int | None = None
     oldest_ms: int | None = None
     is_budget_spent: bool = False
+    not_fresh: tuple[str, ...] = ()
+    """The trials that were to be repeated but were not, as in "to read from tier far 3 min ago"."""
     vault_works_on: str = ""
     """The node that has just fetched every key from Vault, if any."""
 
@@ -143,7 +146,36 @@ def describe_age(region: str, report: TrialReport | None) -> str:
     if report.newest_ms is None or report.oldest_ms is None:
         return f"{region} has tried no reads or writes{' yet' if report.gaps else ', because it replicates no bucket'}"
     newest, oldest = _format_age(report.newest_ms), _format_age(report.oldest_ms)
-    return f"{region} last tried reads and writes {newest}" + ("" if oldest == newest else f", and some {oldest}")
+    text = f"{region} last tried reads and writes {newest}" + ("" if oldest == newest else f", and some {oldest}")
+    return f"{text}; {describe_not_fresh(report)}" if report.not_fresh else text
+
+
+def describe_not_fresh(report: TrialReport) -> str:
+    """Returns why the report has old results where the asker wanted new ones, and how old those are."""
+    cause = "the budget of requests is spent" if report.is_budget_spent else "some trials did not finish"
+    return f"the result is not fresh: {cause}, so it last tried {', '.join(report.not_fresh)}"
+
+
+def list_not_fresh(
+    dependencies: Sequence[Dependency],
+    buckets: Sequence[str],
+    stocks: Mapping[str, Stock],
+    results: Results,
+    now_unix_ms: int,
+) -> tuple[str, ...]:
+    """Returns `TrialReport.not_fresh` for trials that were left out, oldest first. Those without a result are gaps."""
+    ages = [
+        (result.age_ms(now_unix_ms), each.action)
+        for each in dependencies
+        if (result := results.find_dependency(each.name, now_unix_ms))
+    ]
+    ages.sort(reverse=True)
+    if len(ages) > NOT_FRESH_MAX:
+        ages[NOT_FRESH_MAX - 1 :] = [(ages[NOT_FRESH_MAX - 1][0], f"use {len(ages) - NOT_FRESH_MAX + 1} more")]
+    if kept := {name: each for name in buckets if (each := results.find_bucket(name, stocks[name], now_unix_ms))}:
+        oldest_ms = max(each.age_ms(now_unix_ms) for each in kept.values())
+        ages.append((oldest_ms, f"read samples of {join_first_few(sorted(kept))}"))
+    return tuple(f"to {action} {_format_age(age_ms)}" for age_ms, action in ages)
 
 
 def _find_dependency_gaps(results: Mapping[Dependency, Result | None], now_unix_ms: int) -> Iterator[Gap]:

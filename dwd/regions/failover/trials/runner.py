@@ -25,6 +25,7 @@ from dwd.regions.failover.core.trial_results import (
     Results,
     TrialReport,
     build_report,
+    list_not_fresh,
 )
 from dwd.regions.failover.trials.budget import OVERDUE_MS, Purpose
 from dwd.regions.failover.trials.dependencies import DependencyTrials, Trial, shard_dependency
@@ -70,6 +71,10 @@ class _Round:
     requests: Counter[Purpose] = field(default_factory=Counter)
     """What remains of the round's grant."""
     is_budget_spent: bool = False
+    left_out: list[Dependency] = field(default_factory=list)
+    """The dependencies that were chosen, but got no new result."""
+    refused: list[str] = field(default_factory=list)
+    """The buckets that got no new result after the budget was spent."""
 
     @property
     def is_short(self) -> bool:
@@ -138,6 +143,9 @@ class TrialRunner:
         report = build_report(list(trials), survey.stocks, state.results, self._clock.unix_ms())
         keys = [state.dependencies.get(each.name) for each in trials if each.name.startswith(key_dependency(""))]
         has_keys = bool(keys) and all(result and not result.problem for result in keys)
+        if not age_ms_max or state.is_budget_spent:
+            old = list_not_fresh(state.left_out, state.refused, survey.stocks, state.last, self._clock.unix_ms())
+            report = replace(report, not_fresh=old)
         return replace(
             report, is_budget_spent=state.is_budget_spent, vault_works_on=self._node_name if has_keys else ""
         )
@@ -224,6 +232,7 @@ class TrialRunner:
                 state.dependencies[dependency.name] = result
 
         await for_each_concurrent(chosen, attempt, at_once=4 * AT_ONCE)
+        state.left_out = [each for each in chosen if each.name not in state.dependencies]
 
     async def _try_dependency(self, trial: Trial, deadline: float) -> Result | None:
         try:
@@ -263,6 +272,8 @@ class TrialRunner:
                 state.buckets[name] = result
             elif result or not reader.is_budget_spent:  # a bucket that the budget refused must still become overdue
                 self._inconclusive[state.name_bucket_trial(name), state.is_short] = state.began
+            else:
+                state.refused.append(name)
 
         await for_each_concurrent(chosen, attempt, at_once=AT_ONCE)
         for purpose, reader in readers.items():

@@ -84,9 +84,12 @@ class TrialStore:
 
         def take(old: Spending | None) -> Spending:
             nonlocal grant
-            hour = self._clock.unix_ms() // HOUR_MS
+            hour, elapsed_ms = divmod(self._clock.unix_ms(), HOUR_MS)
             spent = old.requests if old and old.hour == hour else 0
-            grant = Grant(hour=hour, requests=divide_budget(wanted, budget=budget, spent=spent, per_round=per_round))
+            shares = divide_budget(
+                wanted, budget=budget, spent=spent, per_round=per_round, elapsed=elapsed_ms / HOUR_MS
+            )
+            grant = Grant(hour=hour, requests=shares)
             return Spending(hour=hour, requests=spent + sum(grant.requests.values()))
 
         if any(wanted.values()):

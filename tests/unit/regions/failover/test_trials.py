@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 import itertools
 import os
+import re
 from dataclasses import dataclass, replace
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
@@ -19,8 +21,8 @@ from dwd.net.keys.data_keys import NAMED_PURPOSE
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
-from dwd.regions.failover.core.inventory import Inventory
-from dwd.regions.failover.core.loss_findings import summarize_loss
+from dwd.regions.failover.core.inventory import Direction, Inventory
+from dwd.regions.failover.core.loss_findings import find_trial_gaps, summarize_loss
 from dwd.regions.failover.core.trial_results import (
     BUCKET_STALE_MS,
     DEPENDENCY_STALE_MS,
@@ -64,6 +66,15 @@ class Standby:
     async def archive(self, key):
         await self.put(key, storage_class="GLACIER")
         await self.site.settle()
+
+    async def add_vault_key(self, name, server):
+        node = self.site.node
+        node.context.keys.vault = node.context.keys.vault or vault.VaultKeys(node.ring, CLOCK, node.context.tasks)
+        transit = vault.Transit(address=server.endpoint, mount="transit", key="dwd", secret=server.key)
+        wrapped = await vault.wrap(transit, os.urandom(32), cache_seconds=3_600)
+        box = node.ring.for_purpose(NAMED_PURPOSE).seal(to_json(wrapped), context=name.encode())
+        await node.meta.control(CreateNamedKey(name=name, sealed_key=box), deadline=soon())
+        return Encryption(mode=EncryptionMode.NAMED_KEY, named_key=name)
 
     def build_runner(self):
         return runner.TrialRunner(self.context, self.site.store, self.site.depots, node_name="n1")
@@ -154,14 +165,8 @@ async def test_hung_tier_gives_an_answer(standby, monkeypatch):
 
 
 async def test_cached_key_does_not_hide_a_vault_that_refuses(standby):
-    node = standby.site.node
-    node.context.keys.vault = vault.VaultKeys(node.ring, CLOCK, node.context.tasks)
     with Vault() as server:
-        transit = vault.Transit(address=server.endpoint, mount="transit", key="dwd", secret=server.key)
-        wrapped = await vault.wrap(transit, os.urandom(32), cache_seconds=3_600)
-        box = node.ring.for_purpose(NAMED_PURPOSE).seal(to_json(wrapped), context=b"pay")
-        await node.meta.control(CreateNamedKey(name="pay", sealed_key=box), deadline=soon())
-        await standby.put("card", encryption=Encryption(mode=EncryptionMode.NAMED_KEY, named_key="pay"))
+        await standby.put("card", encryption=await standby.add_vault_key("pay", server))
         assert not await standby.list_problems()
         server.revoke()
         report = await standby.run()
@@ -212,13 +217,42 @@ async def test_checks_in_a_loop_leave_requests_for_new_buckets_and_the_schedule(
         assert "could not read from tier" in (await standby.list_problems(age_ms_max=1))[0]
 
 
+async def test_check_that_the_budget_refuses_says_what_is_not_fresh_and_how_old(standby):
+    await standby.archive("cold")
+    assert "not fresh" not in describe_age("us", await standby.run())
+    await standby.meta.control(SetSetting(name=TRIAL_BUDGET.name, value="0"), deadline=soon())
+    standby.site.far.failure = AWAY
+    with patch.object(type(CLOCK), "unix_ms", return_value=CLOCK.unix_ms() + 185_000):
+        report = await standby.run()
+    assert re.search(
+        r"not fresh: the budget of requests is spent, so it last tried to read from tier far/cold/blocks\S* 3 min "
+        r"\d+ s ago, to read samples of bkt 3 min \d+ s ago$",
+        describe_age("us", report),
+    )
+    (finding,) = find_trial_gaps(Direction(*[SimpleNamespace(name="us")] * 2), report)
+    assert (finding.check, "3 min" in finding.problem) == ("freshness", True)
+
+
+def test_checks_in_a_tight_loop_stay_fresh_for_the_whole_hour_within_the_budget():
+    spent, tried_at = 0, []
+    for second in range(3_600):
+        wanted = {Purpose.REPEATED_DEPENDENCY: 2, Purpose.REPEATED_BUCKET: 1}
+        granted = divide_budget(wanted, budget=3_000, spent=spent, per_round=2, elapsed=second / 3_600)
+        spent += granted[Purpose.REPEATED_BUCKET]
+        if granted[Purpose.REPEATED_DEPENDENCY] == 2:
+            spent += 2
+            tried_at.append(second)
+    assert max(later - earlier for earlier, later in itertools.pairwise([*tried_at, 3_600])) <= 10
+    assert spent <= 1_500
+
+
 def test_only_overdue_dependencies_get_the_last_of_the_budget():
     def grant(purpose):
-        return divide_budget({purpose: 10**6}, budget=3_000, spent=0, per_round=2)[purpose]
+        return divide_budget({purpose: 10**6}, budget=3_000, spent=0, per_round=2, elapsed=1)[purpose]
 
     assert [grant(purpose) for purpose in Purpose] == [3_000, 1_875, 1_500, 2_250, 1_875, 750]
     wanted = {Purpose.OVERDUE_BUCKET: 10**6, Purpose.REPEATED_DEPENDENCY: 2}
-    assert divide_budget(wanted, budget=3_000, spent=0, per_round=2)[Purpose.REPEATED_DEPENDENCY] == 2
+    assert divide_budget(wanted, budget=3_000, spent=0, per_round=2, elapsed=1)[Purpose.REPEATED_DEPENDENCY] == 2
 
 
 async def test_concurrent_askers_share_a_round_that_outlives_the_first(standby):
