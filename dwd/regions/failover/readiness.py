@@ -34,7 +34,7 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
 from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_loss
 from dwd.regions.failover.core.reports import Arrears, sum_arrears
-from dwd.regions.failover.core.trial_results import TrialReport
+from dwd.regions.failover.core.trial_results import Gap, TrialReport
 from dwd.regions.failover.derived_facts import derive_facts
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
@@ -92,11 +92,23 @@ class _Response:
     error_code: str = ""
 
     def add_trials(self, trials: TrialReport | None) -> _Response:
-        """Adds the trials to the facts, and drops the alerts that they disprove."""
+        """Adds the trials to the facts, drops the alerts that they disprove, and limits Vault's to its buckets."""
         if trials is None or self.error_code or self.inventory is None or self.inventory.facts is None:
             return self
         node = trials.vault_works_on
         weaknesses = tuple(each for each in self.inventory.weaknesses if not node or each.vault_of != node)
+        if trials.vault_buckets is not None:
+            gaps = (  # an alert names no key, and another node may fail at other keys than the trials did
+                Gap(
+                    problem=f"cannot fetch some key from Vault on {each.vault_of}",
+                    command=each.command,
+                    buckets=trials.vault_buckets,
+                )
+                for each in weaknesses
+                if each.vault_of not in {"", trials.vault_tried_on}
+            )
+            trials = replace(trials, gaps=(*trials.gaps, *gaps))
+            weaknesses = tuple(replace(each, fails_requests=False) if each.vault_of else each for each in weaknesses)
         facts = replace(self.inventory.facts, trials=trials)
         return _Response(replace(self.inventory, facts=facts, weaknesses=weaknesses))
 

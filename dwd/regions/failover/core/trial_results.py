@@ -71,6 +71,10 @@ class Dependency:
     """The buckets that need it, or None if any bucket may."""
     requests: int = 0
     """How many requests to other systems one trial takes."""
+    named_key: str = ""
+    """The name of the key in Vault, if it is one."""
+    unsearched: tuple[str, ...] = ()
+    """Further buckets that may need that key."""
 
 
 @frozen
@@ -96,6 +100,10 @@ class TrialReport:
     """The trials that were to be repeated but were not, as in "to read from tier far 3 min ago"."""
     vault_works_on: str = ""
     """The node that has just fetched every key from Vault, if any."""
+    vault_tried_on: str = ""
+    """The node that has just tried every key, with or without success."""
+    vault_buckets: frozenset[str] | None = None
+    """The buckets that may use some key in Vault. They are searched for only while a key has a gap."""
 
     def list_problems(self, bucket: str) -> list[str]:
         return [gap.problem for gap in self.gaps if gap.buckets is None or bucket in gap.buckets]
@@ -186,6 +194,12 @@ def _find_dependency_gaps(results: Mapping[Dependency, Result | None], now_unix_
         elif result.problem:
             problem = f"could not {dependency.action} {_format_age(result.age_ms(now_unix_ms))}: {result.problem}"
             yield Gap(problem=problem, command=dependency.command, buckets=buckets, has_failed=True)
+        if dependency.unsearched and (result is None or result.problem):
+            problem = (
+                f"could not search all of {join_first_few(dependency.unsearched)} for objects under named key "
+                f"{dependency.named_key}, which may not work"
+            )
+            yield Gap(problem=problem, command=dependency.command, buckets=frozenset(dependency.unsearched))
 
 
 def _find_bucket_gaps(results: Mapping[str, BucketResult | None], now_unix_ms: int) -> Iterator[Gap]:

@@ -101,7 +101,9 @@ class DependencyTrials:
         for row in self._meta.view.named_keys().values():
             if row.standing is Standing.ENABLED and is_in_vault(row.sealed_key):
                 action, name = f"fetch named key {row.name}", key_dependency(row.name)
-                dependency = Dependency(name=name, action=action, command="dwctl keyring list", requests=1)
+                dependency = Dependency(
+                    name=name, action=action, command="dwctl keyring list", requests=1, named_key=row.name
+                )
                 yield dependency, partial(self._try_key, row)
 
     def _find_class_place(self, storage_class: str) -> str:

@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.blocks.store import ErasureBlockStore
@@ -19,6 +20,7 @@ from dwd.objects.context import Context
 from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.regions.failover.core.trial_results import (
     HOUR_MS,
+    NAMES_MAX,
     BucketResult,
     Dependency,
     Result,
@@ -29,7 +31,8 @@ from dwd.regions.failover.core.trial_results import (
 )
 from dwd.regions.failover.trials.budget import OVERDUE_MS, Purpose
 from dwd.regions.failover.trials.dependencies import DependencyTrials, Trial, shard_dependency
-from dwd.regions.failover.trials.samples import SampleReader, describe_error, key_dependency
+from dwd.regions.failover.trials.key_users import KeyUsers, find_key_users
+from dwd.regions.failover.trials.samples import SampleReader, describe_error
 from dwd.regions.failover.trials.store import Grant, TrialStore, get_page
 from dwd.regions.failover.trials.survey import Survey, survey_buckets
 from dwd.regions.failover.trials.tier_blocks import NotTriedError, TierBlockFinder
@@ -38,6 +41,8 @@ from dwd.runtime.concurrency import for_each_concurrent
 AT_ONCE = 16
 SURVEY_SHARE, DEPENDENCIES_SHARE, NEW_BUCKETS_SHARE, BUCKETS_SHARE = 0.3, 0.5, 0.65, 0.9
 """The shares of a round's time after which the survey ends, dependencies time out, no bucket begins, and all end."""
+KEY_USERS_SHARE = 0.8
+"""The share after which the search for the buckets that use a failed key ends."""
 REPEAT_SECONDS = 0.5
 """How long a round goes on repeating buckets that have a valid success."""
 REPEAT_BUCKET_MS = HOUR_MS
@@ -75,6 +80,7 @@ class _Round:
     """The dependencies that were chosen, but got no new result."""
     refused: list[str] = field(default_factory=list)
     """The buckets that got no new result after the budget was spent."""
+    key_users: KeyUsers | None = None
 
     @property
     def is_short(self) -> bool:
@@ -140,8 +146,15 @@ class TrialRunner:
         for group, problem in survey.silent.items():
             state.silent[shard_dependency(group)] = Result(at_unix_ms=now_ms, problem=problem)
         await self._run_round(state, trials, age_ms_max)
-        report = build_report(list(trials), survey.stocks, state.results, self._clock.unix_ms())
-        keys = [state.dependencies.get(each.name) for each in trials if each.name.startswith(key_dependency(""))]
+        needs = [_narrow_to_users(each, state.key_users) for each in trials]
+        report = build_report(needs, survey.stocks, state.results, self._clock.unix_ms())
+        keys = [state.dependencies.get(each.name) for each in trials if each.named_key]
+        if state.key_users:
+            users = frozenset(
+                name for each in needs if each.named_key for name in (*(each.buckets or ()), *each.unsearched)
+            )
+            node = self._node_name if all(keys) else ""
+            report = replace(report, vault_tried_on=node, vault_buckets=users if len(users) <= NAMES_MAX else None)
         has_keys = bool(keys) and all(result and not result.problem for result in keys)
         if not age_ms_max or state.is_budget_spent:
             old = list_not_fresh(state.left_out, state.refused, survey.stocks, state.last, self._clock.unix_ms())
@@ -163,12 +176,19 @@ class TrialRunner:
                 grant = await self._store.reserve(wanted, per_round=sum(each.requests for each in trials))
         state.requests.update(grant.requests)
         await self._try_dependencies(state, trials, dependencies)
-        await self._try_buckets(state, buckets)
+        parts = partial(self._search_key_users, state, trials), partial(self._try_buckets, state, buckets)
+        await for_each_concurrent(parts, lambda part: part(), at_once=len(parts))
         new = Results(dependencies=state.dependencies | ({} if state.is_short else state.silent), buckets=state.buckets)
         with suppress(DwError, TimeoutError):  # the report holds without the copy, and the next round tries again
             async with asyncio.timeout(state.at(1) - self._clock.monotonic()):
                 await self._store.refund(grant, state.requests.total())
                 await self._store.save(new, dependencies={each.name for each in trials}, buckets=state.survey.buckets)
+
+    async def _search_key_users(self, state: _Round, dependencies: Iterable[Dependency]) -> None:
+        results, now_ms = state.results, self._clock.unix_ms()
+        keys = (results.find_dependency(each.name, now_ms) for each in dependencies if each.named_key)
+        if any(result is None or result.problem for result in keys):
+            state.key_users = await find_key_users(self._context, state.survey, state.at(KEY_USERS_SHARE))
 
     def _measure_idle_ms(self, state: _Round, trial: str, result: Result | None) -> float:
         """Returns how long ago the trial last ran, with or without a result."""
@@ -279,3 +299,13 @@ class TrialRunner:
         for purpose, reader in readers.items():
             state.requests[purpose] = reader.requests
             state.is_budget_spent |= reader.is_budget_spent
+
+
+def _narrow_to_users(dependency: Dependency, users: KeyUsers | None) -> Dependency:
+    """Limits a key's dependency to the buckets that use it, or may."""
+    if users is None or not dependency.named_key:
+        return dependency
+    known = users.by_key.get(dependency.named_key, ())
+    return replace(
+        dependency, buckets=tuple(sorted(known)), unsearched=tuple(sorted(users.unsearched.difference(known)))
+    )

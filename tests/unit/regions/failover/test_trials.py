@@ -15,12 +15,14 @@ import pytest
 from dwd.base.errors import Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
-from dwd.meta.core.control.commands import CreateNamedKey, SetSetting
+from dwd.meta.core.control import rows as control_rows
+from dwd.meta.core.control.commands import CreateNamedKey, SetBucketAtRest, SetSetting
 from dwd.net.keys import vault
 from dwd.net.keys.data_keys import NAMED_PURPOSE
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
+from dwd.regions.failover.core.facts import RegionFacts, Weakness
 from dwd.regions.failover.core.inventory import Direction, Inventory
 from dwd.regions.failover.core.loss_findings import find_trial_gaps, summarize_loss
 from dwd.regions.failover.core.trial_results import (
@@ -37,6 +39,7 @@ from dwd.regions.failover.core.trial_results import (
     describe_age,
 )
 from dwd.regions.failover.messages import AskTrials
+from dwd.regions.failover.readiness import _Response
 from dwd.regions.failover.trials import dependencies, runner, samples, survey, tier_blocks
 from dwd.regions.failover.trials.budget import Purpose, divide_budget
 from dwd.regions.failover.trials.settings import TRIAL_BUDGET
@@ -175,6 +178,33 @@ async def test_cached_key_does_not_hide_a_vault_that_refuses(standby):
         server.revoked = False
         report = await standby.run()
         assert (report.gaps, report.vault_works_on) == ((), "n1")
+
+
+async def test_failed_key_affects_only_the_buckets_that_may_use_it(standby, monkeypatch):
+    with Vault() as broken, Vault() as working:
+        pay, mail = await standby.add_vault_key("pay", broken), await standby.add_vault_key("mail", working)
+        for name in ("plain", "other", "empty", "default"):
+            await standby.site.service.create_bucket(ADMIN, name, deadline=soon())
+        at_rest = control_rows.AtRest(encryption=control_rows.Encryption.NAMED_KEY, named_key="pay")
+        await standby.meta.control(SetBucketAtRest(name="default", at_rest=at_rest), deadline=soon())
+        for bucket, key, encryption in (("bkt", "z", pay), ("other", "a", mail)):
+            await standby.put(key, b"x", bucket=bucket, encryption=encryption)
+        for bucket, key in itertools.product(("bkt", "plain"), "abc"):
+            await standby.put(key, b"x", bucket=bucket)
+        broken.revoke()
+        report = await standby.run()
+        assert [row.name for row in standby.meta.view.buckets() if report.list_problems(row.name)] == ["bkt", "default"]
+
+        def judge(node):
+            alert = Weakness(check="named_keys", problem="alert", command="", fails_requests=True, vault_of=node)
+            facts = _Response(Inventory(facts=RegionFacts(), weaknesses=(alert,))).add_trials(report).facts
+            return facts.outage, [name for name in ("plain", "other") if facts.trials.list_problems(name)]
+
+        assert (judge("n1"), judge("n2")) == (("", []), ("", ["other"]))
+        monkeypatch.setattr("dwd.regions.failover.trials.key_users.VERSIONS_MAX", 2)
+        report = await standby.run()
+        assert "could not search all of bkt, plain for objects under named key pay" in report.list_problems("plain")[0]
+        assert not report.list_problems("other")
 
 
 async def test_region_with_too_few_writable_devices_has_a_gap(standby):
