@@ -31,7 +31,16 @@ from dwd.meta.core.control.rows import DeviceState
 LINES_MAX, LINE_BYTES_MAX, NAMES_MAX = 8, 300, 200
 _LASTING = frozenset({"runbook.no_webhook", "federation.none", "failover.no_target", "device.no_other"})
 """The refusals that are a problem even after an earlier step's change."""
-_FAILOVERS = frozenset({"region.failover", "region.fence", "region.failback"})
+_ADVICE = {
+    references.REGION: "dwctl region list",
+    references.NODE: "dwctl node list",
+    references.DEVICE: "dwctl device list",
+    references.BUCKET: "dwctl bucket list",
+    references.USER: "dwctl user list",
+    references.WEBHOOK: "dwctl remote add",
+    references.POLICY: "dwctl backup policy list",
+    references.REPOSITORY: "dwctl backup repo list",
+}
 _PASSING = ("Alerts/", "Jobs/")
 """The services whose lists change by themselves, so that a missing name means nothing."""
 
@@ -55,7 +64,7 @@ class Inspection(DryRun):
 
     async def inspect(self, runbook: Runbook, found_before: Collection[str]) -> Findings:
         parameters = {one.name: UNKNOWN if one.required else one.default for one in runbook.parameters}
-        unchecked = []
+        unchecked: list[str] = []
         try:
             entries, _ = await self.run(runbook, parameters)
         except DeadlineExceeded as error:
@@ -64,7 +73,7 @@ class Inspection(DryRun):
         variables = {"params": parameters, "run": {"id": "", "by": ""}, "steps": {one.id: UNKNOWN for one in steps}}
         for step in steps:
             self._inputs.append((step, await run_in_pool(references.render_known_fields, step, variables)))
-        found = self._check_references(found_before)
+        found = self._check_references(steps, found_before, unchecked)
         self._check_majority(steps)
         unchecked += [
             f"{entry.path}: {why}"
@@ -91,7 +100,8 @@ class Inspection(DryRun):
             is_gone = (
                 isinstance(error, NotFound) and not self._changed and references.is_named(task.input, error.message)
             )
-            if is_gone or isinstance(error, InvalidArgument) or error.code in _LASTING:
+            is_created = error.code == "runbook.no_webhook" and self._is_webhook_created(task)
+            if (is_gone or isinstance(error, InvalidArgument) or error.code in _LASTING) and not is_created:
                 self._problems[task.path] = why
             return replace(entry, state=State.UNSURE, error=f"cannot be tried now: {why}")
         if entry.state is not State.FAILED:
@@ -102,27 +112,29 @@ class Inspection(DryRun):
         self._changed = True  # the later steps are meant for a day on which this check passes
         return replace(entry, state=State.UNSURE, error=f"does not pass now: {entry.error}")
 
-    def _check_references(self, found_before: Collection[str]) -> set[str]:
-        """Notes what existed and is gone, and returns what exists or has existed."""
-        created = {
-            fields.get(field)
-            for step, fields in self._inputs
-            for field in ("name", "to_bucket")
-            if step.action is Action.DO and (field != "name" or "/Create" in step.verb or "/Add" in step.verb)
-            if isinstance(fields.get(field), str)
-        }
-        found = set()
+    def _is_webhook_created(self, task: Task) -> bool:
+        hooks = references.find_references(task.step, task.input)
+        return any(references.is_created_by(hook, *each) for hook in hooks for each in self._inputs)
+
+    def _check_references(self, steps: list[Step], found_before: Collection[str], unchecked: list[str]) -> set[str]:
+        """Notes what is missing and not created by the runbook, and returns what exists or has existed."""
+        found, order = set(), {step.id: index for index, step in enumerate(steps)}
         for step, fields in self._inputs:
             for reference in references.find_references(step, fields):
-                if self._exists(reference):
+                exists, has_existed = self._exists(reference), str(reference) in found_before
+                if exists or has_existed:
                     found.add(str(reference))
-                elif str(reference) in found_before and reference.name not in created:
-                    found.add(str(reference))
+                if exists or any(references.is_created_by(reference, *each) for each in self._inputs):
+                    continue
+                earlier = (each for each in self._inputs if order[each[0].id] < order[step.id])
+                if has_existed:
                     self._problems.setdefault(step.id, f"{reference} no longer exists")
-                elif step.action is Action.NOTIFY:
-                    self._problems.setdefault(step.id, f"{reference} does not exist; see `dwctl remote add`")
-                elif reference.kind == references.REGION and step.verb in _FAILOVERS:
-                    self._problems.setdefault(step.id, f"{reference} does not exist; see `dwctl region list`")
+                elif not any(references.may_be_created_by(reference, *each) for each in earlier):
+                    self._problems.setdefault(step.id, f"{reference} does not exist; see `{_ADVICE[reference.kind]}`")
+                elif (
+                    line := f"{step.id}: {reference} does not exist, but an earlier step may create it"
+                ) not in unchecked:
+                    unchecked.append(line)
         return found
 
     def _check_majority(self, steps: Collection[Step]) -> None:

@@ -16,15 +16,40 @@ from dwd.features.runbooks.core.templates import Variables, render_value
 REGION, NODE, DEVICE, BUCKET, USER = "region", "node", "device", "bucket", "user"
 POLICY, REPOSITORY, WEBHOOK = "backup policy", "backup repository", "webhook"
 _FIELDS = {
-    **dict.fromkeys(("region", "to"), REGION),
-    **dict.fromkeys(("node", "successor"), NODE),
-    **dict.fromkeys(("user", "owner"), USER),
+    **dict.fromkeys(("region", "regions"), REGION),
+    **dict.fromkeys(("node", "successor", "canary"), NODE),
+    **dict.fromkeys(("bucket", "here"), BUCKET),
+    "user": USER,
     "device": DEVICE,
-    "bucket": BUCKET,
     "policy": POLICY,
     "repo": REPOSITORY,
     "hook": WEBHOOK,
 }
+_FIELDS_OF_VERBS: Mapping[str, Mapping[str, str]] = {
+    r"region\..*": {"to": REGION},
+    r"failover\.leader|shard\.move": {"from": NODE, "to": NODE},
+    r"bucket\.copy": {"from": BUCKET, "to": BUCKET},
+    r".*/(Get|Delete)Bucket": {"name": BUCKET},
+    r".*/(Get|Set|Delete)User": {"name": USER},
+    r".*/(Set|Undrain)Region": {"name": REGION},
+    r".*/(Flush|Remove)BackupPolicy": {"name": POLICY},
+    r".*/(Show|Remove|Unlock)Repository|.*/ListBackups": {"name": REPOSITORY},
+    r".*/(CreateBucket|SetBucketOwner|MergeBucket)": {"owner": USER},
+    r"(backup|trash)\.restore|Trash/.*|.*/ListBackups": {"bucket": "", "policy": ""},  # these outlive their deletion
+    r".*/(SetRemote|AddSink|ListQueries|CancelQuery|CreateAccessKey|SetBucketPolicy)": {"region": "", "policy": ""},
+    r".*/(AddSink|ListQueries|CancelQuery|ExplainAccess)": {"user": ""},
+}
+"""The fields whose meaning depends on the job kind or method. With "", the field names nothing that must exist."""
+_CREATORS = {
+    "Admin/CreateBucket": BUCKET,
+    "Admin/CreateUser": USER,
+    "Backups/SetBackupPolicy": POLICY,
+    "Regions/InitRegion": REGION,
+    "Regions/InviteRegion": REGION,
+    "Remotes/SetRemote": WEBHOOK,
+    "Repositories/AddRepository": REPOSITORY,
+}
+_RESTORES = frozenset({"backup.restore", "trash.restore"})
 _NAME_TEST = re.compile(r"""\.name\s*==\s*\(?\s*(?:'([^']+)'|"([^"]+)"|params\.(\w+))""")
 
 
@@ -54,13 +79,31 @@ def render_known_fields(step: Step, variables: Variables) -> dict[str, Any]:
 
 
 def find_references(step: Step, fields: Mapping[str, Any]) -> Iterator[Reference]:
-    """Yields what the step's input may name. A field's name suggests the kind, so some of these never exist."""
+    """Yields what the step's input names, and needs to exist."""
     verb, fields = _unwrap(step, fields)
-    kinds = {"to": WEBHOOK} if step.action is Action.NOTIFY else _FIELDS if step.verb else {}
+    kinds = {"to": WEBHOOK} if step.action is Action.NOTIFY else dict(_FIELDS) if step.verb else {}
+    for pattern, special in _FIELDS_OF_VERBS.items():
+        if re.fullmatch(pattern, verb):
+            kinds.update(special)
     for field, value in fields.items():
-        is_in_backup = field == "bucket" and verb == "backup.restore"  # it is meant to be restored after its deletion
-        if field in kinds and value and isinstance(value, str) and not is_in_backup:
-            yield Reference(kind=kinds[field], name=value)
+        if (kind := kinds.get(field)) and isinstance(value, str):
+            text = value.partition("/")[0] if kind == BUCKET else value
+            for name in filter(None, map(str.strip, text.split(",")) if field == "regions" else [text]):
+                yield Reference(kind=kind, name=name)
+
+
+def is_created_by(reference: Reference, step: Step, fields: Mapping[str, Any]) -> bool:
+    """Returns whether the step creates what the reference names."""
+    if step.verb in _RESTORES:
+        return reference.kind == BUCKET and reference.name == (fields.get("to_bucket") or fields.get("bucket"))
+    return _CREATORS.get(step.verb) == reference.kind and fields.get("name") == reference.name.partition("/")[0]
+
+
+def may_be_created_by(reference: Reference, step: Step, fields: Mapping[str, Any]) -> bool:
+    """Returns whether the step is a script that mentions the name, or a restore of buckets that it does not name."""
+    if step.action is Action.RUN:
+        return any(is_named(reference.name, text) for text in (step.subject, *map(str, fields.values())))
+    return step.verb == "backup.restore" and reference.kind == BUCKET and not step.given.get("bucket")
 
 
 def find_unlisted_name(step: Step, parameters: Mapping[str, Any], result: Any) -> str:

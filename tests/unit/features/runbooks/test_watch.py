@@ -102,7 +102,7 @@ async def test_removed_record_is_noticed_wherever_the_step_is(store, place, fiel
 async def test_removed_webhook_region_and_user_are_noticed(store):
     store.federate("eu", "us", "ap")
     await store.control(CreateUser(name="kim"))
-    uses = "{id: move, do: scrub, with: {to: ap}}, {id: key, do: Admin/CreateAccessKey, with: {user: kim}}"
+    uses = "{id: move, do: region.drain, with: {to: ap}}, {id: key, do: Admin/CreateAccessKey, with: {user: kim}}"
     assert not (await store.put(f"[{uses}, {{id: tell, notify: hi, to: chat, optional: true}}]")).problems
     store.federate("eu", "us")
     store.hooks.clear()
@@ -114,6 +114,56 @@ async def test_region_that_was_gone_before_the_first_check_is_a_problem(store):
     store.federate("eu", "us")
     steps = "[{if: 'false', steps: [{id: move, do: region.failover, with: {to: ap}}]}]"
     assert (await store.put(steps)).problems == ["move: region 'ap' does not exist; see `dwctl region list`"]
+
+
+@pytest.mark.parametrize(
+    ("step", "kind"),
+    [
+        ("do: bucket.empty, with: {bucket: gone}", "bucket"),
+        ("do: bucket.copy, with: {from: gone/a, to: '${{ params.n }}'}", "bucket"),
+        ("do: Admin/DeleteBucket, with: {name: gone}", "bucket"),
+        ("do: node.drain, with: {node: gone}", "node"),
+        ("do: failover.leader, with: {group: control, to: gone}", "node"),
+        ("do: shard.move, with: {shard: '1', from: gone}", "node"),
+        ("do: region.drain, with: {region: gone}", "region"),
+        ("do: Failovers/UndrainRegion, with: {name: gone}", "region"),
+        ("do: upgrade.regions, with: {regions: 'eu,gone'}", "region"),
+        ("check: Jobs/PlanJob, with: {kind: region.fence, arguments: {region: gone}}", "region"),
+        ("do: backup.run, with: {policy: gone}", "backup policy"),
+    ],
+)
+async def test_name_that_was_gone_before_the_first_check_is_a_problem(store, step, kind):
+    store.federate("eu", "us", "ap")
+    other_kind = "{do: Admin/CreateUser, with: {name: gone}}"
+    result = await store.put(f"[{other_kind}, {{if: 'false', steps: [{{id: use, {step}}}]}}]", "{n: {required: true}}")
+    assert [line.partition(";")[0] for line in result.problems] == [f"use: {kind} 'gone' does not exist"]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "{do: Admin/CreateBucket, with: {name: new}}, {do: bucket.empty, with: {bucket: new}}",
+        "{do: backup.restore, with: {bucket: new}}, {do: bucket.empty, with: {bucket: new}}",
+        "{do: backup.restore, with: {bucket: old, to_bucket: new}}, {do: bucket.empty, with: {bucket: new}}",
+        "{do: trash.restore, with: {bucket: new}}, {do: bucket.empty, with: {bucket: new}}",
+        "{do: Backups/SetBackupPolicy, with: {name: new}}, {do: backup.run, with: {policy: new}}",
+        "{do: Remotes/SetRemote, with: {name: new, region: us-east-1}}, {notify: hi, to: new/path}",
+        "{do: Admin/CreateAccessKey, with: {policy: '{}'}}",
+        "{check: Admin/ListBuckets}, {do: backup.restore, with: {policy: old}}",
+    ],
+)
+async def test_name_that_the_runbook_creates_or_that_need_not_exist_is_no_problem(store, steps):
+    assert not (await store.put(f"[{{if: 'false', steps: [{steps}]}}]")).problems
+    if "restore" not in steps and "run" not in steps:  # those plans need a repository or a trash
+        assert not (await store.put(f"[{steps}]")).problems
+
+
+async def test_name_that_an_earlier_script_mentions_is_reported_as_not_checked(store):
+    script, use = "{run: dwctl bucket create new}", "{id: use, do: bucket.empty, with: {bucket: new}}"
+    result = await store.put(f"[{script}, {use}]")
+    assert not result.problems
+    assert "use: bucket 'new' does not exist, but an earlier step may create it" in result.unchecked
+    assert (await store.put(f"[{use}, {script}]")).problems
 
 
 @pytest.mark.parametrize("kind", ["bucket.empty", "trash.purge"])
@@ -144,7 +194,8 @@ async def test_name_that_a_check_looks_for_must_be_listed(store):
 async def test_nothing_is_changed_and_what_was_not_checked_is_said(store):
     steps = f"[{mark('made', 'id: mint')}, {{id: sh, run: 'exit 1'}}, {{id: job, do: scrub}}, NEEDY, PRIVATE]"
     steps = steps.replace("NEEDY", "{id: needy, do: scrub, with: {node: '${{ params.node }}'}}")
-    steps = steps.replace("PRIVATE", "{id: private, check: Admin/StatObject, with: {bucket: b, key: k}}")
+    steps = steps.replace("PRIVATE", "{id: private, check: Admin/StatObject, with: {bucket: ledger, key: k}}")
+    await ObjectService(store.harness.parts.objects).create_bucket(USER, "ledger", deadline=soon())
     result = await store.put(steps, "{node: {required: true}}")
     assert not result.problems
     assert result.unchecked == [
