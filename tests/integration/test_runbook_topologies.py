@@ -107,6 +107,7 @@ def restore(operator):
     operator.done("object-restore", *what, "key=cat", "to_bucket=single")
     until("the backup has that instant", lambda: operator.ask("runbook", "run", "point-in-time", *back, "--dry-run"))
     operator.done("point-in-time", *back)
+    operator.done("damaged-objects", *what, "pages=true", ALONE)
     assert [operator.read(bucket) for bucket in ("copy", "single", "earlier")] == [BODY] * 3
 
 
