@@ -279,7 +279,11 @@ class NodeRegions:
         catch_up, presence = self._catch_up, self._catch_up.presence
 
         def can_serve(federation: Federation) -> bool:
-            return is_ready() and not self._explain_isolation(federation)
+            if not is_ready():
+                return False
+            is_isolated = bool(self._explain_isolation(federation))
+            catch_up.note_ready(federation, is_isolated=is_isolated)
+            return not is_isolated
 
         async def takes_clients(federation: Federation) -> bool:
             return not self._explain_isolation(federation) and await is_open(federation)
@@ -326,6 +330,10 @@ class NodeRegions:
         """Notes that a load balancer has reached this node, and returns `explain_diversion`."""
         self._catch_up.presence.note_probe()
         return self.explain_diversion(federation)
+
+    def explain_no_fallback(self, federation: Federation) -> str:
+        """Returns why this region should not get clients even if no other one takes them, or an empty string."""
+        return self._catch_up.why_no_fallback(federation)
 
     def _explain_isolation(self, federation: Federation) -> str:
         if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:

@@ -38,6 +38,7 @@ PUBLIC = {
     "/health/started",
     "/health/ready",
     "/health/region",
+    "/health/fallback",
     "/health/weight",
 }
 FAR = "127.66.0.1"

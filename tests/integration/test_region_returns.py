@@ -16,10 +16,10 @@ BUCKET = "shared"
 BODY = os.urandom(300_000)
 
 
-def probe(world, region, *names):
-    """Returns the distinct answers of the region's nodes to /health/region."""
+def probe(world, region, *names, path="/health/region"):
+    """Returns the distinct answers of the region's nodes."""
     cluster = world.clusters[region]
-    return {fetch_http_status(cluster.node(name)["admin"], "/health/region") for name in names or cluster.names}
+    return {fetch_http_status(cluster.node(name)["admin"], path) for name in names or cluster.names}
 
 
 def reasons(world, region):
@@ -94,9 +94,11 @@ def test_region_has_what_it_missed_once_it_passes_under_continuous_writes(world,
         world.dev(come_back, "eu")
         assert probe(world, "eu") == {503}
         until("status estimates the rest", lambda: "with an estimated" in reasons(world, "eu"))
+        assert probe(world, "eu", path="/health/ready") == {200}
+        assert probe(world, "eu", path="/health/fallback") == {503}
         require_complete_once_passing(world, "eu", keys)
     assert "returned" not in reasons(world, "eu")
-    assert probe(world, "us") == {200}
+    assert probe(world, "us") == probe(world, "eu", path="/health/fallback") == {200}
 
 
 @pytest.mark.parametrize("nodes", [1, 3])

@@ -10,7 +10,7 @@ from dwd.api.rest.core.routing import Template
 from dwd.api.rest.exchange import Endpoint, Exchange, Handler, json_reply
 from dwd.api.rest.scrapes import Scrapes
 from dwd.api.s3.exchange import Reply
-from dwd.base.regions import Federation
+from dwd.base.regions import Federation, RegionState
 from dwd.runtime.observability.health import CheckResult, Health, HealthReport
 
 _SCRAPED = (
@@ -101,6 +101,25 @@ def region_probes(
         ),
         Endpoint(operation=weighing, handle=serve_weight),
     )
+
+
+def build_fallback_probe(
+    health: Health, federation: Callable[[], Federation | None], why_behind: Callable[[Federation], str]
+) -> Endpoint:
+    """Returns the endpoint that load balancers check while no region passes /health/region."""
+
+    def explain(current: Federation) -> str:
+        if current.own.witness or current.own.state in {RegionState.FENCED, RegionState.REMOVED}:
+            return current.explain_write_refusal()
+        return _explain_redirect(current) if current.own.seeding else why_behind(current)
+
+    def check() -> HealthReport:
+        current = federation()
+        region = CheckResult(name="region", reason="" if current is None else explain(current))
+        return HealthReport(results=(*health.check_readiness().results, region))
+
+    summary = "Check whether this region may receive clients while no other region does"
+    return Endpoint(operation=_declare_probe("fallback", summary), handle=_make_handler(check))
 
 
 def is_open_to_clients(federation: Federation) -> bool:

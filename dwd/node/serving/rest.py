@@ -12,7 +12,7 @@ from dwd.api.points import REST_ENDPOINTS
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.api.rest.exchange import Endpoint
 from dwd.api.rest.options import RestOptions
-from dwd.api.rest.probes import build_probe_endpoints, is_open_to_clients, region_probes
+from dwd.api.rest.probes import build_fallback_probe, build_probe_endpoints, is_open_to_clients, region_probes
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.server import S3Server
 from dwd.base.regions import Federation
@@ -37,15 +37,14 @@ def make_rest_server(background: Background, context: FeatureContext, tls: Reloa
     async def is_open(federation: Federation) -> bool:
         return is_open_to_clients(federation) and await weight.compute_percent() > 0
 
+    def read_federation() -> Federation | None:
+        return None if view.topology_or_none() is None else view.federation()
+
     background.regions.watch_service(lambda: health.check_readiness().passed, is_open)
-    region = region_probes(
-        health,
-        lambda: None if view.topology_or_none() is None else view.federation(),
-        weight.compute_percent,
-        background.regions.answer_probe,
-    )
+    region = region_probes(health, read_federation, weight.compute_percent, background.regions.answer_probe)
+    fallback = build_fallback_probe(health, read_federation, background.regions.explain_no_fallback)
     authenticator = Authenticator(ControlTokens(view, context.meta.freshness), node_context.clock)
-    health_endpoints = (*build_probe_endpoints(health), *region)
+    health_endpoints = (*build_probe_endpoints(health), *region, fallback)
     return RestServer(
         health_endpoints,
         partial(_load_endpoints, context, health_endpoints),

@@ -23,12 +23,14 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.records import retry_on_conflict
 from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.failover.core import returns
+from dwd.regions.failover.core.fallback import Fallback
 from dwd.regions.failover.core.return_text import describe_return, explain_early_end
 from dwd.regions.failover.core.returns import Count, PeerAnswer, Phase, Return, ReturnStatus, Source
 from dwd.regions.failover.messages import Probe
-from dwd.regions.failover.presence import RECORD, Presence
+from dwd.regions.failover.presence import GAP_SECONDS, RECORD, Presence
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
+from dwd.runtime.clock import read_boot_seconds
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
 from dwd.runtime.worker import Progress
@@ -70,6 +72,7 @@ class CatchUp:
         """Returns whether the federation sends clients to this region. It is None on a node without /health/region."""
         self._unserved_since: float | None = None
         """Since when this node has turned clients away although no other region takes them."""
+        self._fallback = Fallback(GAP_SECONDS)
         links.serve(AskReturnStatus, self._report_status)
 
     def why_diverted(self, federation: Federation) -> str:
@@ -77,6 +80,15 @@ class CatchUp:
         if not self._is_held_back(federation) or self._is_overdue():
             return ""
         return self.describe(federation) or "this node is checking whether its region was out of service"
+
+    def note_ready(self, federation: Federation, *, is_isolated: bool) -> None:
+        """Notes that this node is ready. Call it every second or sooner."""
+        is_held_back = bool(self.why_diverted(federation))
+        self._fallback.note_ready(read_boot_seconds(), is_held_back=is_held_back, is_isolated=is_isolated)
+
+    def why_no_fallback(self, federation: Federation) -> str:
+        """Returns why this node should not get clients even if no other region takes them, or an empty string."""
+        return "" if self._fallback.may_serve(read_boot_seconds()) else self.why_diverted(federation)
 
     def describe(self, federation: Federation) -> str:
         """Returns what this region lacks since its return, or an empty string if it is current."""

@@ -36,7 +36,7 @@ PAUSE_SECONDS = 0.1
 CHECK_SECONDS = 2.0
 """Both the timeout of a health check and the pause before the next one."""
 CHECKS_IN_A_ROW = 2
-PROBES = ("/health/region", "/health/ready")
+PROBES = ("/health/region", "/health/fallback")
 """The health check paths. The second is used only while the first fails in every region."""
 SENT, UNSENT = 6, 3
 _REGIONS = ("east", "west")

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from dwd.api.rest.options import RestOptions
-from dwd.api.rest.probes import region_probes
+from dwd.api.rest.probes import build_fallback_probe, region_probes
 from dwd.base.errors import Unavailable
 from dwd.runtime.observability.health import Health
 from tests.support.fakes.rest import Rest, rest

@@ -38,7 +38,7 @@ def test_client_follows_the_probes_and_keeps_its_longest_gap(east: str, west: st
     async def passes(name: str, probe: str) -> bool:
         if states[name] == "silent":
             await asyncio.Event().wait()
-        return states[name] == "sound" or probe == "/health/ready"
+        return states[name] == "sound" or probe == "/health/fallback"
 
     async def write() -> str:
         await passes(name := balancer.choose(), "")
