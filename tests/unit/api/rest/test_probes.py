@@ -9,6 +9,7 @@ import pytest
 from dwd.api.rest.options import RestOptions
 from dwd.api.rest.probes import build_fallback_probe, region_probes
 from dwd.base.errors import Unavailable
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.runtime.observability.health import Health
 from tests.support.fakes.rest import Rest, rest
 
@@ -44,6 +45,25 @@ async def test_weight_stands_in_the_status_line_and_the_region_fails_when_it_is_
         async with running.session.get(f"http://127.0.0.1:{running.port}/health/weight") as answer:
             assert (answer.status, answer.reason, await answer.json()) == (200, f"{percent}%", {"percent": percent})
         assert (await running.call("GET", "/health/region", token="")).status == region
+
+
+@pytest.mark.parametrize(
+    ("own", "behind", "status"),
+    [
+        ({}, "", 200),
+        ({"state": RegionState.DRAINING}, "", 200),
+        ({"successor": 2}, "", 200),
+        ({}, "it lacks changes", 503),
+        ({"state": RegionState.FENCED}, "", 503),
+        ({"seeding": True}, "", 503),
+        ({"witness": True}, "", 503),
+    ],
+)
+async def test_fallback_fails_in_a_region_that_lacks_data(own, behind, status) -> None:
+    regions = (Region(number=1, name="eu", **own), Region(number=2, name="us"))
+    federation = Federation(own=regions[0], charter=FederationConfig(identity="f", revision=1, regions=regions))
+    async with rest(more=(build_fallback_probe(Health(), lambda: federation, lambda _: behind),)) as running:
+        assert (await running.call("GET", "/health/fallback", token="")).status == status
 
 
 async def test_probes_answer_when_too_many_requests_are_in_progress() -> None:
