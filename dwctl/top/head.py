@@ -55,7 +55,7 @@ def _render_title(overview: diagnosis_pb2.Overview, width: int) -> Line:
     )
     left: Line = [
         (f" {status.cluster_name or status.cluster_id} ", "bold reverse"),
-        (f" ● {status.health}", status_page.HEALTH_COLOURS.get(status.health, "yellow")),
+        (f" ● {status_page.describe_health(status)}", status_page.choose_health_colour(status)),
         (f"   {up}/{len(status.nodes)} nodes", "" if up == len(status.nodes) else "yellow"),
     ]
     right: Line = [(f"{clock_time(status.now_unix_ms)} ", "dim")]

@@ -228,13 +228,27 @@ def title(found: admin_pb2.ClusterStatusReply) -> str:
     """Returns the headline, which states the cluster's health and any critical alerts.
 
     The reply's `health` field covers only nodes, Raft groups, devices and blocks. A cluster can therefore be "healthy"
-    while a critical alert fires, so the headline must mention alerts too.
+    while a critical alert fires or its region is behind, so the headline must mention those too.
     """
     cluster = f"cluster {found.cluster_name or found.cluster_id}"
     if not found.alerts.critical:
-        return f"{cluster} is {found.health}"
+        return f"{cluster} is {describe_health(found)}"
     firing = f"has {counted(found.alerts.critical, 'critical alert')} firing"
-    return f"{cluster} {firing}" if found.health == "healthy" else f"{cluster} is {found.health} and {firing}"
+    state = describe_health(found)
+    return f"{cluster} {firing}" if state == "healthy" else f"{cluster} is {state} and {firing}"
+
+
+def describe_health(status: admin_pb2.ClusterStatusReply) -> str:
+    """Returns the cluster's health, or what takes its place while the region is behind, such as "catching up"."""
+    if not status.region_behind:
+        return status.health
+    return status.region_behind if status.health == "healthy" else f"{status.health} and {status.region_behind}"
+
+
+def choose_health_colour(status: admin_pb2.ClusterStatusReply) -> str:
+    """Returns the style of `describe_health`."""
+    is_behind = status.region_behind and status.health == "healthy"
+    return HEALTH_COLOURS.get("degraded" if is_behind else status.health, "yellow")
 
 
 def tables(found: admin_pb2.ClusterStatusReply) -> tuple[Table, Table, Table]:
@@ -252,7 +266,7 @@ def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, heigh
     from rich.console import Group
     from rich.text import Text
 
-    colour = "bold red" if found.alerts.critical else HEALTH_COLOURS.get(found.health, "yellow")
+    colour = "bold red" if found.alerts.critical else choose_health_colour(found)
     lines = [Text(title(found), style=colour), *map(Text, summary_lines(found))]
     lines += [Text(f"  - {reason}", style="yellow") for reason in list_health_problems(found)]
     sections: list[tuple[Table, list[RenderableType]]] = [

@@ -427,6 +427,7 @@ COMMENTS = {
     'dwd.admin.v1.ClusterStatusReply.operators': 'The active operators.',
     'dwd.admin.v1.ClusterStatusReply.reasons': 'One sentence for each problem.',
     'dwd.admin.v1.ClusterStatusReply.recovery_epoch': 'The recovery epoch. 0 if the cluster has never been recovered from quorum loss.',
+    'dwd.admin.v1.ClusterStatusReply.region_behind': 'Set while this region may lack changes of the others. One of "catching up" (it takes no clients), "possibly outdated" (it takes clients), "not seeded" or "failed over". It does not affect `health`.',
     'dwd.admin.v1.ClusterStatusReply.regions': 'A one-sentence status of the federation. Empty if the cluster is not in a federation.',
     'dwd.admin.v1.ClusterStatusReply.trash': 'Absent until the upgrade to release 1.5 is finalized.',
     'dwd.admin.v1.ClusterStatusReply.uncounted_shards': 'Shards whose leaders are still counting blocks. If there are any, the counts of degraded blocks are absent.',

@@ -94,6 +94,7 @@ def test_region_has_what_it_missed_once_it_passes_under_continuous_writes(world,
         world.dev(come_back, "eu")
         assert probe(world, "eu") == {503}
         until("status estimates the rest", lambda: "with an estimated" in reasons(world, "eu"))
+        assert world.clusters["eu"].status()["region_behind"] == "catching up"
         assert probe(world, "eu", path="/health/ready") == {200}
         assert probe(world, "eu", path="/health/fallback") == {503}
         require_complete_once_passing(world, "eu", keys)
@@ -162,6 +163,7 @@ def test_region_that_returns_alone_serves_and_gives_way_to_the_one_that_has_more
     world.dev("start", "eu")
     until("eu stands in", lambda: probe(world, "eu") == {200})
     assert "may serve outdated objects: us has not said" in reasons(world, "eu")
+    assert "is possibly outdated" in world.dwctl("eu", "status", json_out=False).out.splitlines()[0]
     keys += write(world, "eu", "alone", 1)
     world.dev("start", "us")
     until("eu gives way", lambda: probe(world, "eu") == {503})

@@ -126,6 +126,18 @@ async def summarize_regions(context: AdminContext) -> str:
     return ", ".join(map(describe, federation.charter.members()))
 
 
+def classify_outdated_region(context: AdminContext) -> str:
+    """Returns the `region_behind` field of the cluster status."""
+    if (federation := context.meta.view.federation()) is None or federation.own.witness:
+        return ""
+    if federation.own.state is RegionState.FENCED:
+        return "failed over"
+    if federation.own.seeding:
+        return "not seeded"
+    is_catching_up, behind = context.regions.failover.prober.summarize_return(federation)
+    return "catching up" if is_catching_up else behind and "possibly outdated"
+
+
 def explain_pending_bucket(context: AdminContext, bucket: Account) -> str:
     """Explains why a local bucket does not yet match its replicated definition, and what to do."""
     if not bucket.notes.values(LIVE):

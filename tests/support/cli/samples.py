@@ -55,6 +55,7 @@ GIVEN: dict[str, Any] = {
     "JobInfo.state": "done",
     "StartJobReply.other_operator": "",
     "ClusterStatusReply.health": "healthy",
+    "ClusterStatusReply.region_behind": "",
     "LossVerdict.outcome": "recoverable",
     "WorstLoss.level": "node",
     "NodeInfo.name": "n2",

@@ -203,6 +203,14 @@ def test_exit_code_tells_health_when_asked_to(node: Node, dwctl: Callable[..., R
     assert dwctl("cluster", "status", "--json").code == 0
 
 
+def test_page_does_not_open_with_healthy_while_the_region_is_behind() -> None:
+    reply = found()
+    reply.region_behind = "catching up"
+    assert page(reply, 120).splitlines()[0].strip() == "cluster lab is catching up"
+    reply.health = "degraded"
+    assert page(reply, 120).splitlines()[0].strip() == "cluster lab is degraded and catching up"
+
+
 def test_page_does_not_open_with_healthy_while_critical_alerts_fire() -> None:
     reply = found()
     reply.alerts.critical = 2

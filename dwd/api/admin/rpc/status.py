@@ -10,7 +10,7 @@ from pathlib import Path
 from dwd.api.admin.context import AdminContext, CertificateStatus, DeviceReport
 from dwd.api.admin.operators import list_operator_warnings
 from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
-from dwd.api.admin.regions import summarize_regions
+from dwd.api.admin.regions import classify_outdated_region, summarize_regions
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.catching_up import list_catching_up
 from dwd.api.admin.rpc.cluster_health import assess_health
@@ -145,6 +145,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     if topology.layout is not None:
         reply.layout_epoch = topology.layout.epoch
     reply.regions = await summarize_regions(context)
+    reply.region_behind = classify_outdated_region(context)
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     snapshot = context.survival.assessor.build_snapshot(decode_node_reports(replies, context.meta.groups()))

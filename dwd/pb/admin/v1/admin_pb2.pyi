@@ -60,6 +60,7 @@ class ClusterStatusReply(_message.Message):
     OPERATORS_FIELD_NUMBER: _builtins.int
     BY_SHARD_FIELD_NUMBER: _builtins.int
     REGIONS_FIELD_NUMBER: _builtins.int
+    REGION_BEHIND_FIELD_NUMBER: _builtins.int
     ALERTS_FIELD_NUMBER: _builtins.int
     UPGRADE_FIELD_NUMBER: _builtins.int
     IF_LOST_FIELD_NUMBER: _builtins.int
@@ -80,6 +81,10 @@ class ClusterStatusReply(_message.Message):
     """True if absent fields mean that the value is unknown. In responses from older daemons, absent means 0."""
     regions: _builtins.str
     """A one-sentence status of the federation. Empty if the cluster is not in a federation."""
+    region_behind: _builtins.str
+    """Set while this region may lack changes of the others. One of "catching up" (it takes no clients), "possibly
+    outdated" (it takes clients), "not seeded" or "failed over". It does not affect `health`.
+    """
     upgrade: _builtins.str
     """A one-sentence status of an unfinished upgrade or of mixed releases. Otherwise empty."""
     @_builtins.property
@@ -160,6 +165,7 @@ class ClusterStatusReply(_message.Message):
         operators: _abc.Iterable[Global___OperatorLife] | None = ...,
         by_shard: _builtins.bool = ...,
         regions: _builtins.str = ...,
+        region_behind: _builtins.str = ...,
         alerts: Global___AlertCounts | None = ...,
         upgrade: _builtins.str = ...,
         if_lost: _abc.Iterable[Global___WorstLoss] | None = ...,
@@ -168,7 +174,7 @@ class ClusterStatusReply(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "trash", b"trash", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "trash", b"trash", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "region_behind", b"region_behind", "regions", b"regions", "trash", b"trash", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
