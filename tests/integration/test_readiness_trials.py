@@ -40,7 +40,14 @@ def test_standby_is_ready_only_while_its_vault_answers(tmp_path):
         vault.revoke()
         code, problems = check()
         assert (code, "could not fetch named key pay" in problems[0]) == (1, True)
-        assert world.dwctl("eu", "what-if", "--region", "eu").code == Exit.LOSS_UNKNOWN
+        assert world.dwctl("eu", "what-if", "--region", "eu").code == 0, "no bucket uses the key"
+        vault.revoked = False
+        world.bucket("cards")
+        sealed = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "pay"}
+        world.s3["us"].put_object(Bucket="cards", Key="a", Body=body, **sealed)
+        vault.revoke()
+        loss = world.dwctl("eu", "what-if", "--region", "eu")
+        assert (loss.code, "cards" in loss.out, "shop" in loss.out) == (Exit.LOSS_UNKNOWN, True, False), loss
         vault.revoked = False
         assert check() == (0, [])
         assert [each["Key"] for each in world.s3["us"].list_object_versions(Bucket="shop")["Versions"]] == ["a"]
