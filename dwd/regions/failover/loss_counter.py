@@ -4,7 +4,8 @@ The fenced region's backlog is only an upper bound. It also has changes that arr
 changes that the region merely relays. So the region asks the target about each version in its backlog, before it sends
 any of them.
 
-A change is lost if the target lacks it when asked, so no clocks are compared.
+A change is lost if the target lacks it when asked, so no clocks are compared. The fenced region already receives
+changes, so a lost write that was since overwritten elsewhere is counted by its conflict record.
 
 Invariant: no node of the fenced region delivers a change before the count. One that has not learned of the failover
 sends the old epoch, which the target refuses. One that has, waits (`require_counted`). The epoch and the failover's
@@ -13,7 +14,7 @@ record are stored in one step, so no node knows one without the other.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from typing import ClassVar
 
 from dwd.base.clock import Clock
@@ -23,9 +24,10 @@ from dwd.base.failovers import Failover, Risk
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp, stamp_ms
 from dwd.base.regions import Federation, Region
-from dwd.base.versions import is_hidden_version
+from dwd.base.versions import NULL_VERSION, conflict_version_id, is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
+from dwd.meta.core.shard.replication.queries import Sighting
 from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
@@ -81,19 +83,30 @@ class LossCounter:
         self, bucket: str, target: Region, record: Failover
     ) -> AsyncIterator[tuple[int, int, int]]:
         """Yields for each version the times of its first and last lost change, and the bytes that were lost."""
-        identity = self._meta.view.shared_bucket_id(bucket)
         async for page in iter_pending_pages(self._meta, bucket, target.number, self._new_deadline):
-            slots = tuple(change.slot for change in page)
-            request = AskReceived(bucket=bucket, identity=identity, slots=slots)
-            reply = await self._links.ask(target, request, deadline=self._new_deadline())
-            for change, received in zip(page, reply.dots, strict=True):
+            changes = [change for change in page if _is_client_change(change)]
+            dots = await self._fetch_received(bucket, target, [change.slot for change in changes])
+            # The target may have the write of a conflict record, but not yet the write that beat it.
+            contested = [change.slot.key for change in changes if is_hidden_version(change.slot.name)]
+            current = await self._fetch_received(bucket, target, [_make_null_slot(key) for key in contested])
+            for change in changes:
+                received = dots[change.slot]
+                if is_hidden_version(change.slot.name):
+                    received = max(received, current[_make_null_slot(change.slot.key)])
                 lost = [
                     dot for dot in (change.dot, *change.edits) if region_of(dot) == record.source and dot > received
                 ]
-                if lost and not is_hidden_version(change.slot.name):
+                if lost:
                     # `since` dates an earlier change that was overwritten, unless the target has received that one.
                     earlier = [change.since] if stamp_ms(change.since) > stamp_ms(received) else []
                     yield stamp_ms(min(lost + earlier)), stamp_ms(max(lost)), change.size if change.dot in lost else 0
+
+    async def _fetch_received(self, bucket: str, target: Region, slots: Sequence[Slot]) -> dict[Slot, Stamp]:
+        if not slots:
+            return {}
+        request = AskReceived(bucket=bucket, identity=self._meta.view.shared_bucket_id(bucket), slots=tuple(slots))
+        reply = await self._links.ask(target, request, deadline=self._new_deadline())
+        return dict(zip(slots, reply.dots, strict=True))
 
     async def _serve_received(self, asker: Region, request: AskReceived) -> ReceivedDots:
         if len(request.slots) > STEP_ROWS:
@@ -107,6 +120,15 @@ class LossCounter:
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def _is_client_change(change: Sighting) -> bool:
+    """Returns whether clients made the change. That is untrue of drafts, and of the removal of a conflict record."""
+    return not is_hidden_version(change.slot.name) or change.slot.name == conflict_version_id(change.dot)
+
+
+def _make_null_slot(key: str) -> Slot:
+    return Slot(key=key, name=NULL_VERSION)
 
 
 def _find_received(entry: SharedEntry | None, writer: RegionId) -> Stamp:
