@@ -52,9 +52,17 @@ class Risk:
     If not, the figures are an estimate from the region's last report, and may be too high or too low.
     """
     is_exact: bool = False
-    """Whether the count was checked against what the target had received. If not, a count is an upper bound."""
+    """Whether the count is complete, and was checked against what the target had received."""
+    is_upper_bound: bool = False
+    """Whether the count is complete, but was not checked. Release 1.4 sets neither flag: its count may be too low."""
     oldest_unix_ms: int = 0
     """When the oldest of the writes was made, if the figures are exact and there is one."""
+
+    @property
+    def basis(self) -> LossBasis:
+        if self.is_exact:
+            return LossBasis.EXACT
+        return LossBasis.UPPER_BOUND if self.is_upper_bound else LossBasis.ESTIMATE
 
 
 class LossBasis(StrEnum):
@@ -93,7 +101,7 @@ class Failover:
 
     @property
     def is_risk_known(self) -> bool:
-        """Whether `risk` was counted, and is not just an estimate."""
+        """Whether `risk` was counted, and will not be corrected any more."""
         planned = self.manner not in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
         return self.risk is not None and (planned or self.risk.is_measured)
 
@@ -101,9 +109,8 @@ class Failover:
     def loss_basis(self) -> LossBasis:
         if self.risk is None:
             return LossBasis.UNKNOWN
-        if not self.is_risk_known:
-            return LossBasis.ESTIMATE
-        return LossBasis.UPPER_BOUND if self.risk.operations and not self.risk.is_exact else LossBasis.EXACT
+        is_forced = self.manner in {FailoverKind.UNPLANNED, FailoverKind.AUTOMATIC}
+        return self.risk.basis if is_forced else LossBasis.EXACT
 
 
 class Partition(StrEnum):

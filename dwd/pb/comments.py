@@ -664,7 +664,7 @@ COMMENTS = {
     'dwd.admin.v1.ExtendVersionListRequest.previous': "The ID from the previous part's response. It is empty for the first part.",
     'dwd.admin.v1.ExtendVersionListRequest.ranges': 'Only the first part can have ranges.',
     'dwd.admin.v1.ExtendVersionListRequest.versions': 'At most 8,192 entries with 384 KiB of text. All parts together are sorted by bucket, key and version.',
-    'dwd.admin.v1.FailoverInfo.at_least': "True if the RPO and the data at risk are estimates from the source's last report. Despite the name, they may be too high or too low. They are corrected when the source returns.",
+    'dwd.admin.v1.FailoverInfo.at_least': 'True if the RPO and the data at risk are estimates. Despite the name, they may be too high or too low. They are corrected when the source returns, if it can count them.',
     'dwd.admin.v1.FailoverInfo.groups': 'For a failover within a region, the number of groups that were transferred. `rto_seconds` is then the longest interruption of any group.',
     'dwd.admin.v1.FailoverInfo.loss_basis': 'What the RPO and the data at risk are: "exact", "upper bound", "estimate" or "unknown".',
     'dwd.admin.v1.FailoverInfo.manner': 'The type of failover. Between regions: "planned", "back", "drain", "unplanned" or "automatic". Within a region: "leader", "node", "zone" or "return".',

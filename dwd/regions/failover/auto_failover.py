@@ -7,9 +7,11 @@ once replication has caught up in both directions.
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.failovers import Failover, FailoverKind, Risk
 from dwd.base.ids import CONTROL_GROUP, RegionId
@@ -29,6 +31,7 @@ from dwd.runtime.worker import Progress
 
 EXACT_COUNT_SECONDS = 20.0
 """How long a fenced region tries to count its loss exactly. It sends none of its changes meanwhile."""
+_UNTRACKED = frozenset({"geo.not_shared", "geo.resharded"})
 _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
 _log = structlog.get_logger("dwd.failover")
 
@@ -80,21 +83,21 @@ class AutoFailover:
         await self._parts.meta.control(event, deadline=self._parts.soon())
 
     async def _record_measured_rpo(self, federation: Federation) -> None:
-        """Replaces the failover's estimated loss with a count, unless replication has already resumed.
-
-        If the count cannot be checked with the target in time, the backlog is recorded as an upper bound.
-        """
+        """Replaces the failover's estimated loss with a count, unless replication has already resumed."""
         parts, config = self._parts, federation.charter
         if (record := federation.find_unassessed_failover()) is None:
             return
         target = config.region_by_number(record.target)
         status = await parts.gate.fetch_status(config, federation.own, target, without_accounts=True)
-        risk = transitions.measure_data_loss(record, status.arrears, parts.clock.unix_ms())
+        backlog = transitions.measure_data_loss(record, status.arrears, parts.clock.unix_ms())
         if await self._has_resumed_sending(record):
             return
-        exact = await self._count_exactly(federation, record) if risk.operations else None
-        if exact is not None and not await self._has_resumed_sending(record):
-            risk = exact
+        verified = await self._verify_backlog(federation, record, backlog)
+        if verified is None or await self._has_resumed_sending(record):
+            higher = max(backlog, record.risk or backlog, key=lambda estimate: estimate.operations)
+            risk = replace(higher, is_measured=True)
+        else:
+            risk = verified
         await parts.change_config(lambda newest: transitions.record_data_loss(newest, record.name, risk))
         text = f"Failover {record.name} left behind in {federation.own.name}: {describe_loss(risk)}"
         await parts.meta.control(RecordEvent(kind="region.loss_counted", text=text), deadline=parts.soon())
@@ -103,13 +106,27 @@ class AutoFailover:
         topology = await self._parts.meta.read(GetTopology(), deadline=self._parts.soon())
         return topology.setting(SENT_UNCOUNTED) == record.name
 
-    async def _count_exactly(self, federation: Federation, record: Failover) -> Risk | None:
+    async def _verify_backlog(self, federation: Federation, record: Failover, backlog: Risk) -> Risk | None:
+        """Returns the exact loss, or else the backlog as an upper bound. Returns None if the backlog may lack changes.
+
+        It may if a node of release 1.4 has sent some before the count, if either region runs on rolled-back disks, or
+        if a shard does not track what the target lacks.
+        """
+        if self._counter is None or self._parts.meta.version(CONTROL_GROUP) < gates.PENDING_CHANGES:
+            return None
+        are_disks_current, is_tracked = False, True
         try:
             async with asyncio.timeout(EXACT_COUNT_SECONDS):
-                while self._counter is not None:
+                while True:
                     try:
+                        if not are_disks_current and await self._has_old_disks(federation, record):
+                            return None
+                        are_disks_current = True
+                        if not backlog.operations:
+                            return replace(backlog, is_exact=True)
                         return await self._counter.count(federation, record)
                     except DwError as error:
+                        is_tracked = is_tracked and error.code not in _UNTRACKED
                         if not error.retryable or error.code == UNKNOWN_METHOD:
                             raise
                     await asyncio.sleep(self.idle_seconds)
@@ -117,7 +134,12 @@ class AutoFailover:
             raise
         except (DwError, TimeoutError) as error:
             _log.warning("could not count the loss of a failover exactly", failover=record.name, error=repr(error))
-        return None
+        return replace(backlog, is_upper_bound=True) if are_disks_current and is_tracked else None
+
+    async def _has_old_disks(self, federation: Federation, record: Failover) -> bool:
+        gate, config, own = self._parts.gate, federation.charter, federation.own
+        target = config.region_by_number(record.target)
+        return bool(await gate.why_behind(config, own, target) or await gate.why_behind(config, target, own))
 
     async def _readmit_if_synced(self, federation: Federation) -> None:
         """Reopens this fenced region once the replication backlogs are empty and its Merkle trees match the others'.

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 
 from dwd.base.errors import InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.failovers import Failover, FailoverKind, Partition, Risk
+from dwd.base.failovers import Failover, FailoverKind, LossBasis, Partition, Risk
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
@@ -112,8 +112,11 @@ def successors_of(charter: FederationConfig, region: Region) -> list[Region]:
 
 def describe_loss(risk: Risk) -> str:
     """Returns the figures of a loss that its source has counted."""
-    bound = "at most " if risk.operations and not risk.is_exact else ""
-    return f"{bound}{format_changes(risk.operations, risk.bytes)}; RPO {bound}{format_duration(risk.rpo_ms / 1000)}"
+    amount, rpo = format_changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
+    if risk.basis is LossBasis.ESTIMATE:
+        return f"an estimated {amount}; RPO about {rpo} (the count may be incomplete)"
+    bound = "at most " if risk.basis is LossBasis.UPPER_BOUND else ""
+    return f"{bound}{amount}; RPO {bound}{rpo}"
 
 
 def describe_unreplicated(found: RegionStanding) -> str:

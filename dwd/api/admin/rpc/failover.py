@@ -9,7 +9,7 @@ from heapq import merge
 
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.errors import InvariantViolation
-from dwd.base.failovers import Failover
+from dwd.base.failovers import Failover, LossBasis
 from dwd.base.ids import JobId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.cluster.failover.history import Entry
@@ -192,7 +192,7 @@ def _describe_failover(config: FederationConfig, record: Failover) -> pb.Failove
         rpo_seconds=None if risk is None else risk.rpo_ms / 1000,
         changes_at_risk=0 if risk is None else risk.operations,
         bytes_at_risk=0 if risk is None else risk.bytes,
-        at_least=risk is not None and not record.is_risk_known,
+        at_least=record.loss_basis is LossBasis.ESTIMATE,
         loss_basis=record.loss_basis.value,
         oldest_at_risk_unix_ms=0 if risk is None else risk.oldest_unix_ms,
         returned_unix_ms=record.returned_unix_ms,

@@ -434,8 +434,8 @@ class FailoverInfo(_message.Message):
     interruption of any group.
     """
     at_least: _builtins.bool
-    """True if the RPO and the data at risk are estimates from the source's last report. Despite the name, they may be too
-    high or too low. They are corrected when the source returns.
+    """True if the RPO and the data at risk are estimates. Despite the name, they may be too high or too low. They are
+    corrected when the source returns, if it can count them.
     """
     loss_basis: _builtins.str
     """What the RPO and the data at risk are: "exact", "upper bound", "estimate" or "unknown"."""

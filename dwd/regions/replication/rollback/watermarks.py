@@ -27,13 +27,14 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
 from dwd.objects.old_disks import BEHIND, old_disks_error
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
 from dwd.regions.replication.lag import read_backlogs
-from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS, SENT_UNCOUNTED, awaited_count
 from dwd.runtime.concurrency import for_each_concurrent
 
 ASK_SECONDS = 3.0
@@ -304,6 +305,8 @@ class Watermarks:
         """
         event = RecordEvent(kind="region.caught_up", text=text, severity=severity)
         await self._meta.control(event, deadline=self._new_deadline())
+        if (fence := awaited_count(self._meta.view)) is not None:  # a later count would not know of the rollback
+            await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._new_deadline())
         await self._behind.remove(peer.cluster)
 
     async def _check_disks_with_all_peers(self) -> None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -12,13 +14,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.failovers import FailoverKind, LossBasis, Outcome, Partition
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
+from dwd.meta.core.control.replication.federation_config import decode_charter, encode_charter
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.replication.commands import SetWriteGate
 from dwd.meta.core.shard.replication.rows import Slot
@@ -29,17 +34,18 @@ from dwd.regions.failover import auto_failover, isolation, planned, region_probe
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.inventory import Inventory
+from dwd.regions.failover.job_spec import describe_loss
 from dwd.regions.failover.lag_limit import require_lag_limit_support
 from dwd.regions.failover.loss_counter import AskReceived
 from dwd.regions.failover.messages import AskActiveVersion, Probe
 from dwd.regions.failover.write_gate import WriteGate
 from dwd.regions.membership.ports import UNKNOWN_METHOD
-from dwd.regions.replication import dead_letters, lag_watch, sender
+from dwd.regions.replication import dead_letters, lag, lag_watch, sender
 from dwd.regions.replication.rollback.watermarks import Watermarks
 from dwd.regions.settings import WHEN_CUT_OFF
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.regions import BUCKET, USER, Site, World, federation, later
 from tests.support.fakes.waiting import until
 from tests.support.regions.failover import Run, charter, hold_objects, own
 from tests.support.regions.replication import configure
@@ -74,6 +80,12 @@ async def three(tmp_path: Path) -> AsyncIterator[World]:
 
 async def opens(site: Site) -> None:
     await until(lambda: own(site).takes_writes and site.rows("SELECT refusal FROM write_gate") == [("",)])
+
+
+async def read_counted_loss(site: Site) -> tuple[LossBasis, int, int]:
+    await until(lambda: charter(site).failovers[0].is_risk_known)
+    record = charter(site).failovers[0]
+    return record.loss_basis, record.risk.operations, record.risk.bytes
 
 
 async def sees(world: World, site: Site, kind: Partition) -> None:
@@ -582,18 +594,96 @@ async def test_transfer_that_began_before_the_region_learned_of_its_failover_wai
         eu, us, _ = world.sites
         for worker in (sender.Sender.name, AutoFailover.name):
             eu.workers.pause(worker)
-        await eu.put("unsent", b"x")
+        for number in range(8):
+            await eu.put(f"unsent-{number}", b"x")
         replicator = eu.parts.sender.make_replicator(us.region, eu.meta.view.bucket(BUCKET))
 
-        async def transfer() -> None:
-            with pytest.raises(Unavailable, match="still counting"):
-                await replicator.send_version(Slot(key="unsent", name=NULL_VERSION))
+        async def transfer(key: str) -> None:
+            with suppress(Unavailable):
+                await replicator.send_version(Slot(key=key, name=NULL_VERSION))
 
         async with asyncio.TaskGroup() as group:
-            group.create_task(transfer(), name="transfer")
+            for number in range(8):
+                group.create_task(transfer(f"unsent-{number}"), name="transfer")
             await Run(us, "fence", region="eu").whole(force=True)
             await until(lambda: own(eu).epoch == 2)
             proceed.set()
+        eu.workers.resume(AutoFailover.name)
+        assert await read_counted_loss(us) == (LossBasis.EXACT, 8, 8)
+
+
+async def test_loss_includes_a_write_that_the_target_has_overwritten_before_the_count(three: World) -> None:
+    eu, us, _ = three.sites
+    three.wires.cut("eu", "us", "ap")
+    await eu.put("retried", b"first")
+    await Run(us, "fence", region="eu").whole()
+    await later()
+    await us.put("retried", b"second")
+    eu.workers.pause(AutoFailover.name)
+    three.wires.heal()
+    await until(lambda: len(eu.rows("SELECT 1 FROM entries")) == 2)
+    assert await eu.get("retried") == b"second"
+    eu.workers.resume(AutoFailover.name)
+    assert await read_counted_loss(us) == (LossBasis.EXACT, 1, 5)
+
+
+async def test_loss_leaves_out_a_write_that_arrived_and_was_overwritten_in_a_third_region(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        for site in world.sites:
+            site.workers.pause(sender.Sender.name)
+        slot = Slot(key="contested", name=NULL_VERSION)
+        for source, target in ((eu, us), (ap, eu)):
+            await later()
+            await source.put(slot.key, source.region.name.encode())
+            await source.parts.sender.make_replicator(target.region, source.meta.view.bucket(BUCKET)).send_version(slot)
+        assert (await eu.get(slot.key), await us.get(slot.key)) == (b"ap", b"eu")
+        await Run(us, "fence", region="eu", to="us").whole(force=True)
+        assert await read_counted_loss(us) == (LossBasis.EXACT, 0, 0)
+
+
+@pytest.mark.parametrize("writes", [0, 2])
+async def test_count_of_a_source_with_nodes_of_release_1_4_is_an_estimate(
+    three: World, monkeypatch: pytest.MonkeyPatch, writes: int
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(gates, "PENDING_CHANGES", eu.meta.version(CONTROL_GROUP) + 1)
+    three.wires.cut("eu", "us", "ap")
+    for number in range(writes):
+        await eu.put(f"unsent-{number}", b"x")
+    await Run(us, "fence", region="eu").whole()
+    three.wires.heal()
+    assert await read_counted_loss(us) == (LossBasis.ESTIMATE, writes, writes)
+
+
+@pytest.mark.parametrize("writes", [0, 2])
+async def test_count_that_release_1_4_has_stored_is_an_estimate(two: World, writes: int) -> None:
+    _, us = two.sites
+    two.wires.cut("eu", "us")
+    await Run(us, "fence", region="eu").whole(force=True)
+    stored = json.loads(encode_charter(charter(us)))
+    stored["failovers"][0]["risk"] = {"operations": writes, "bytes": writes, "rpo_ms": writes, "is_measured": True}
+    (record,) = decode_charter(json.dumps(stored).encode()).failovers
+    assert record.loss_basis is LossBasis.ESTIMATE
+    assert describe_loss(record.risk).startswith("an estimated ")
+
+
+async def test_backlog_is_no_upper_bound_while_a_shard_does_not_track_what_the_target_lacks(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    monkeypatch.setattr(auto_failover, "EXACT_COUNT_SECONDS", 1)
+    await eu.put("kept", b"x")
+    for key in "abc":
+        await eu.put(key, b"x")
+    await three.converge()
+    three.wires.cut("eu", "us", "ap")
+    for key in "abc":
+        await eu.delete(key)
+    monkeypatch.setattr(lag, "_list_following", lambda *_: set())  # the backlog is then the bucket's one object
+    await Run(us, "fence", region="eu").whole()
+    three.wires.heal()
+    assert (await read_counted_loss(us))[0] is LossBasis.ESTIMATE
 
 
 async def test_the_rpo_stays_not_known_when_the_region_has_sent_before_it_could_count(

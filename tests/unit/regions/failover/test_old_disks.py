@@ -11,16 +11,20 @@ import pytest
 
 from dwd.api.admin.rpc.bucket_regions import BucketRegionsServicer
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
-from dwd.base.failovers import FailoverKind
+from dwd.base.failovers import FailoverKind, LossBasis
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, Rule, encode_replication
 from dwd.objects.documents import store_document
 from dwd.objects.replication import set_destinations
 from dwd.pb.admin.v1.bucket_regions_pb2 import SetBucketRegionsRequest
 from dwd.regions.failover import planned
+from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.removal import RegionRemoveKind
+from dwd.regions.failover.unplanned import FenceKind
+from dwd.regions.replication import sender
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.rollback.purge import Purge
+from dwd.runtime.worker import Progress
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
 from tests.support.fakes.regions import BUCKET, USER
@@ -123,3 +127,42 @@ async def test_warning_names_an_unfinished_purge_and_the_other_peers(eu: Site, u
         ((text,),) = eu.rows("SELECT text FROM events WHERE kind = 'region.caught_up'", control=True)
     assert "deleted or disposed of may be served again" in text
     assert "only after it has caught up with ap" in text
+
+
+async def fail_over(source: Site, target: Site) -> None:
+    kind, arguments = FenceKind(target.parts.failover), {"region": source.region.name}
+    await kind.run(SoloJob(await kind.plan(arguments, force=True), arguments))
+
+
+def read_loss_basis(site: Site) -> LossBasis:
+    return site.meta.view.federation().charter.failovers[0].loss_basis
+
+
+@in_two_regions
+async def test_loss_is_not_counted_on_old_disks_of_the_source(eu: Site, us: Site, net: Nemesis) -> None:
+    with stalled_purge:
+        await lose_a_write(eu)
+        await fail_over(eu, us)
+        await asyncio.sleep(SETTLE_SECONDS)
+        assert read_loss_basis(us) is LossBasis.ESTIMATE
+
+
+@in_two_regions
+async def test_loss_is_not_counted_once_the_source_has_caught_up_on_old_disks(eu: Site, us: Site, net: Nemesis) -> None:
+    with patch.object(sender, "COUNT_SECONDS", 3600), patch.object(AutoFailover, "work", return_value=Progress.IDLE):
+        with stalled_purge:
+            await lose_a_write(eu)
+            await fail_over(eu, us)
+            await asyncio.sleep(4)
+        await caught_up(eu)
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert read_loss_basis(us) in {LossBasis.ESTIMATE, LossBasis.UNKNOWN}
+
+
+@in_two_regions
+async def test_loss_is_not_counted_against_old_disks_of_the_target(eu: Site, us: Site, net: Nemesis) -> None:
+    with stalled_purge:
+        await lose_a_write(us)
+        await fail_over(eu, us)
+        await asyncio.sleep(SETTLE_SECONDS)
+        assert read_loss_basis(us) is LossBasis.ESTIMATE
