@@ -86,7 +86,9 @@ def readiness(
     the region that takes over. That region also reads samples and writes a probe, which changes no data.
     """
     report = client.ask(client.failovers.ShowReadiness, client.failover_pb.ShowReadinessRequest(source=name, target=to))
-    lines = ["ready for failover" if report.ready else "not ready for failover"]
+    is_fresh = all(finding.check != "freshness" for finding in report.findings)
+    ready = "ready for failover" if is_fresh else "ready for failover, by an earlier result"
+    lines = [ready if report.ready else "not ready for failover"]
     for finding in report.findings:
         lines += f"{finding.severity}: {finding.problem}", f"  in {finding.run_in}: {finding.command}"
     for loss in report.losses:

@@ -1,0 +1,14 @@
+"""dwctl failover readiness: the first line says whether the result is fresh."""
+
+import pytest
+
+from dwd.pb.admin.v1.failover_pb2 import ShowReadinessReply
+from dwd.regions.failover.core.loss_findings import FRESHNESS, TRIALS
+
+
+@pytest.mark.parametrize(
+    ("check", "headline"), [(TRIALS, "ready for failover"), (FRESHNESS, "ready for failover, by an earlier result")]
+)
+def test_headline_says_when_a_trial_was_not_repeated(dwctl, node, check, headline):
+    node.answers["ShowReadiness"] = ShowReadinessReply(ready=True, findings=[{"severity": "advice", "check": check}])
+    assert dwctl("failover", "readiness", "--check").out.splitlines()[0] == headline
