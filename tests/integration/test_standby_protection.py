@@ -180,6 +180,7 @@ def corrupt_the_only_fragment(us: Standby) -> None:
     us.cluster.dwctl("scrub", "start", "--full-speed", "--yes")
     us.refuses("redundancy", "RepairsFailing")
     us.world.s3["us"].delete_object(Bucket="bare", Key="k")
+    us.run("trash purge bare --yes")
     us.cluster.dwctl("heal", "retry", "--all")
     us.passes()
 
