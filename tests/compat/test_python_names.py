@@ -33,11 +33,6 @@ EXTENDED_METHODS = {
     "AdminMethods.set_ldap",
     "AdminMethods.set_sign_on",
     "AdminMethods.set_user",
-    # A restore passes the new arguments only to objects that it has built itself.
-    "Source.scan",
-    "Sources.reader",
-    "View.read_block",
-    "View.versions",
     # A model's constructor, whose new field is optional.
     "GroupEntry",
 }

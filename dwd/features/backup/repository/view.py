@@ -83,9 +83,16 @@ class View:
         return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
 
     async def versions(
-        self, scope: Scope = EVERYTHING, *, after: VersionName | None = None, last: VersionName | None = None
+        self, scope: Scope = EVERYTHING, *, after: VersionName | None = None
     ) -> AsyncIterator[SavedVersion]:
-        """Yields the versions in a scope in the order of their names, above `after` and up to `last`."""
+        """Yields the versions in a scope in the order of their names, beginning after `after`."""
+        async for version in self.iter_range(scope, after, None):
+            yield version
+
+    async def iter_range(
+        self, scope: Scope, after: VersionName | None, last: VersionName | None
+    ) -> AsyncIterator[SavedVersion]:
+        """Works like `versions`, and ends with `last`."""
         async for batch in self._iter_batches(*_bound(scope, after, last)):
             for version in batch:
                 if scope.covers(version.name.bucket, version.name.key):
@@ -158,12 +165,8 @@ class View:
             root = await asyncio.to_thread(content_root, batch, root)
         return root
 
-    async def read_block(self, block: SavedBlock, version: SavedVersion | None = None) -> bytes:
-        """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy.
-
-        `version` is the block's version, which only a view that looks in other backups needs.
-        """
-        del version
+    async def read_block(self, block: SavedBlock) -> bytes:
+        """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy."""
         index = self._repository.index
         failed: dict[str, DwError] = {}
         own = [decode_place(block.blob, block.place)] if block.place else []
@@ -193,6 +196,11 @@ class View:
         )
         error = self._failed_searches[tried] = next(iter([*failed.values(), *unreadable]), nowhere)
         raise error
+
+    async def read_block_of(self, version: SavedVersion | None, block: SavedBlock) -> bytes:
+        """Works like `read_block`. A view that also looks in other backups finds the block there by its `version`."""
+        del version
+        return await self.read_block(block)
 
     def _should_search_all_packs(self, block: SavedBlock) -> bool:
         return not block.place  # otherwise the index files name every other copy

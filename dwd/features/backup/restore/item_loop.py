@@ -69,7 +69,7 @@ class ItemLoop:
     async def run(self, names: NameRange) -> AsyncGenerator[RangeProgress, None]:
         """Yields the progress after each batch. The last tally is at `names.last`."""
         checkpoint, tally, work = Tally(), Tally(), Work()
-        async for batch, resume in self._source.scan(names.after, last=names.last, batch_bytes=self._size_batch):
+        async for batch, resume in self._source.scan_range(names.after, names.last, self._size_batch):
             if self._pace.bytes_per_second:
                 await self._pace.throttle(sum(len(item.saved.inline or b"") for item in batch))
             self._placed = 0

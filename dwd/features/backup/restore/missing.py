@@ -67,9 +67,7 @@ async def _read_page(
         await anext(source.view.list_versions(source.spec.scope), None)  # this finds out whether the whole tree is lost
     is_complete = True
     if damage.last:
-        async with aclosing(
-            source.scan(after or damage.first, last=damage.last, batch_bytes=lambda: _BATCH_BYTES)
-        ) as scan:
+        async with aclosing(source.scan_range(after or damage.first, damage.last, lambda: _BATCH_BYTES)) as scan:
             async for batch, resume in scan:
                 if damage.last < (batch[0].saved.name if batch else damage.last):
                     break  # the scan of a sample has no end
@@ -138,7 +136,7 @@ async def _explain(source: Source, saved: SavedVersion) -> str:
         return "the cluster lacks it; it is too large to be read from the repository for this list"
     try:
         for block in saved.blocks:
-            await source.view.read_block(block, saved)
+            await source.view.read_block_of(saved, block)
     except Corrupt as error:
         return error.message
     return ""

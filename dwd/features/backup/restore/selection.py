@@ -153,7 +153,7 @@ class Selection:
             first, last = self._ranges[0]
             after, through = max(first, self._passed), min(last, end)
             if after < through:
-                versions = self._view.versions(self._spec.scope, after=after, last=through)
+                versions = self._view.iter_range(self._spec.scope, after, through)
                 count = 0
                 async for item in self._choose(versions):
                     yield item

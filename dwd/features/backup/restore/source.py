@@ -119,18 +119,17 @@ class Source:
             if batch:
                 yield batch
 
-    def scan(
-        self,
-        after: VersionName | None = None,
-        *,
-        last: VersionName | None = None,
-        batch_bytes: Callable[[], int] = lambda: BATCH_OBJECT_BYTES,
-    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+    def scan(self, after: VersionName | None = None) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
         """Yields the same as `batches`, each with the name after which a scan can resume, if there is one.
 
         Where few versions are to be restored, it also yields empty batches, so that the caller can save its progress.
-        The scan ends at `last`, unless it is of a sample. `batch_bytes` returns the size at which a batch is full.
         """
+        return self.scan_range(after, None, lambda: BATCH_OBJECT_BYTES)
+
+    def scan_range(
+        self, after: VersionName | None, last: VersionName | None, batch_bytes: Callable[[], int]
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+        """Works like `scan`, but ends at `last` unless it is of a sample. A batch is full at `batch_bytes()`."""
         is_selective = self.spec.is_selective and self.spec.versions is not VersionChoice.NONE
         scan = self._scan_selection if is_selective else self._scan_scope
         return scan(after, last, _Batcher(self.dr.meta.view, batch_bytes))
@@ -142,7 +141,7 @@ class Source:
             return
         chooser, scanned = Chooser(self.spec), 0
         sample, scope = self.spec.sample, self.spec.scope
-        versions = self._iter_sample(sample, after) if sample else self.view.versions(scope, after=after, last=last)
+        versions = self._iter_sample(sample, after) if sample else self.view.iter_range(scope, after, last)
         async for saved in versions:
             for item in chooser.feed_version(saved):
                 if batch := batcher.add(item):

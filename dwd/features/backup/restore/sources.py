@@ -38,10 +38,9 @@ class Sources:
         """The sources, keyed by job and by whether the job has already chosen its recovery point."""
         self._reopened: tuple[Restoration, Source] | None = None
 
-    async def reader(self, repo: str, *, as_of_unix_ms: int = UNIX_MS_MAX) -> SalvageReader:
-        """Opens a repository. The others that were attached by the given time make up for its damage."""
-        others = partial(open_other_repos, self.dr, repo, as_of_unix_ms)
-        return SalvageReader(await open_for_salvage(self.dr, repo), others)
+    async def reader(self, repo: str) -> SalvageReader:
+        """Opens a repository. The other attached ones make up for its damage."""
+        return await self._open_reader(repo, UNIX_MS_MAX)
 
     async def get_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
         """Returns the job's source, opening it if needed. Opening continues even if the calling request gives up."""
@@ -67,7 +66,7 @@ class Sources:
     async def reopen(self, record: Restoration) -> Source:
         """Opens the input of a restore that has ended, as it was then. The last one stays open for the next call."""
         if self._reopened is None or self._reopened[0] != record:
-            reader = await self.reader(record.repo, as_of_unix_ms=record.ended_unix_ms)
+            reader = await self._open_reader(record.repo, record.ended_unix_ms)
             view = await reader.view(await reader.manifest(record.backup), record.recovered)
             spec = parse_spec(record.arguments)
             self._reopened = (
@@ -88,6 +87,10 @@ class Sources:
 
     def forget(self, job: JobId) -> None:
         self._opened = {key: task for key, task in self._opened.items() if key[0] != job}
+
+    async def _open_reader(self, repo: str, attached_by_unix_ms: int) -> SalvageReader:
+        others = partial(open_other_repos, self.dr, repo, attached_by_unix_ms)
+        return SalvageReader(await open_for_salvage(self.dr, repo), others)
 
     async def _get_or_open(self, job: JobId, arguments: Mapping[str, str], *, chosen: bool) -> Source:
         if (job, chosen) not in self._opened:

@@ -255,7 +255,7 @@ class VersionWriter:
 
         async def fetch(due: Due) -> tuple[Due, bytes] | None:
             with self._skipping_damage(item := due[0]):
-                return due, await view.read_block(item.saved.blocks[0], item.saved)
+                return due, await view.read_block_of(item.saved, item.saved.blocks[0])
             return None
 
         return list(filter(None, await map_concurrent(group, fetch, at_once=VERSIONS_AT_ONCE)))
@@ -352,7 +352,7 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
 
 async def fetch_saved_block(source: Source, block: SavedBlock, version: SavedVersion | None = None) -> Piece:
     """Reads a block of a version from the repository. Raises Corrupt, and whatever the repository's storage raises."""
-    return _make_piece(block, await source.view.read_block(block, version))
+    return _make_piece(block, await source.view.read_block_of(version, block))
 
 
 def _measure_block(due: Due) -> int:

@@ -138,7 +138,11 @@ class SalvageView(View):
             return await super().read_next_control_state()
         return None
 
-    async def read_block(self, block: SavedBlock, version: SavedVersion | None = None) -> bytes:
+    async def read_block(self, block: SavedBlock) -> bytes:
+        """Also looks in other repositories. Raises Corrupt."""
+        return await self.read_block_of(None, block)
+
+    async def read_block_of(self, version: SavedVersion | None, block: SavedBlock) -> bytes:
         """Also looks in other repositories, and in what other backups have of the block's `version`. Raises Corrupt."""
         try:
             return await super().read_block(block)

@@ -128,6 +128,6 @@ async def test_progress_is_saved_where_nothing_is_to_be_restored(site, fresh, mo
 
     monkeypatch.setattr(LeasedJob, "report", report_and_fail)
     monkeypatch.setattr("dwd.meta.jobs.runner.JobRunner._compute_backoff", lambda *_: 0.0)
-    scans = record_calls(monkeypatch, View, "versions")
+    scans = record_calls(monkeypatch, View, "iter_range")
     assert (await fresh.restore(versions=versions)).proven == restored
-    assert {"c", "e"} <= {more["after"].key for _, more in scans if more.get("after")}
+    assert {"c", "e"} <= {after.key for (*_, after, _last), _ in scans if after}
