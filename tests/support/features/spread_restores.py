@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from contextlib import asynccontextmanager
+from itertools import count
 from unittest.mock import AsyncMock
 
 from dwd.base.errors import Conflict, Unavailable
@@ -97,6 +98,19 @@ class Batches:
 
     def list_keys(self, step):
         return [key for name, _, key in self.seen if name == step]
+
+
+def fail_periodically(new, batches, period):
+    """Fails one in `period` batches and calls between nodes, 25 times at most. Returns the list of the failures."""
+    calls, failures = count(1), []
+
+    async def fail(*_):
+        if len(failures) < 25 and next(calls) % period == 0:
+            failures.append(1)
+            raise Unavailable("rpc.unavailable", "the node is down")
+
+    batches.before = new.peers.after_call = fail
+    return failures
 
 
 async def stop_at(new, batches, key, how, **arguments):

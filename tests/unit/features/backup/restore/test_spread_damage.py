@@ -5,11 +5,9 @@ from __future__ import annotations
 import hashlib
 import shutil
 from dataclasses import replace
-from itertools import count
 
 import pytest
 
-from dwd.base.errors import Unavailable
 from dwd.features.backup.catalogue.entries import repos
 from dwd.features.backup.catalogue.lookup import require_repo
 from dwd.features.backup.restore.history import read_restore_record
@@ -17,7 +15,7 @@ from dwd.features.backup.restore.planner import OBJECTS, PROVE
 from dwd.features.backup.restore.slice_job import DelegatedJob
 from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.waiting import until
-from tests.support.features.spread_restores import Batches, open_spread_site, stop_at
+from tests.support.features.spread_restores import Batches, fail_periodically, open_spread_site, stop_at
 
 pytestmark = pytest.mark.slow
 
@@ -69,14 +67,7 @@ async def test_other_nodes_report_what_they_find_missing(new, batches):
 
 @pytest.mark.parametrize("period", [4, 5, 7])
 async def test_missing_version_counts_once_when_nodes_and_the_runner_fail(new, batches, period):
-    calls, failures = count(1), []
-
-    async def fail(*_):
-        if len(failures) < 25 and next(calls) % period == 0:
-            failures.append(1)
-            raise Unavailable("rpc.unavailable", "the node is down")
-
-    batches.before = new.peers.after_call = fail
+    failures = fail_periodically(new, batches, period)
     await check_loss(new)
     assert len(failures) > 3
 

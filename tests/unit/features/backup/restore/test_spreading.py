@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from itertools import count
 
 import pytest
 
@@ -27,7 +26,7 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.restore_site import OWNER
 from tests.support.fakes.waiting import until
 from tests.support.features.backup import keep_versions
-from tests.support.features.spread_restores import Batches, open_spread_site, stop_at
+from tests.support.features.spread_restores import Batches, fail_periodically, open_spread_site, stop_at
 
 pytestmark = pytest.mark.slow
 
@@ -104,14 +103,7 @@ async def test_node_that_returns_joins_a_running_restore(site, new, batches):
 
 @pytest.mark.parametrize("period", [4, 5, 7])
 async def test_each_version_counts_once_when_nodes_and_the_runner_fail(site, new, batches, period):
-    calls, failures = count(1), []
-
-    async def fail(*_):
-        if len(failures) < 25 and next(calls) % period == 0:
-            failures.append(1)
-            raise Unavailable("rpc.unavailable", "the node is down")
-
-    batches.before = new.peers.after_call = fail
+    failures = fail_periodically(new, batches, period)
     await check_complete(site, new, await new.start())
     assert len(failures) > 3
 
