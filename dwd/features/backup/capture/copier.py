@@ -21,6 +21,7 @@ from dwd.base.ids import BlockId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.work import collect
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.reader import KNOWN_LOST
 from dwd.features.backup.capture.batch_reads import estimate_read_bytes, lower_read_priority, read_batch, split_by_size
 from dwd.features.backup.capture.holds import history_lost_error
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
@@ -49,7 +50,7 @@ For a repository with high latency, it uses about 100 MiB.
 BLOCKS_A_ROUND = 256
 READ_SECONDS = 60.0
 ABSENCE_SECONDS = 300.0
-"""How long a copier waits for unavailable devices before it skips their blocks."""
+"""How long a copier waits for unavailable devices before it skips their blocks. It does not wait for failed ones."""
 ABSENCE_SHARE = 0.25
 """The share of its running time that a long backup waits instead. Skipped blocks would call for another full backup."""
 OUTAGE_GAP_SECONDS = 1_800.0
@@ -231,7 +232,7 @@ class Copier:
                 sought, placed = placed, await self._refresh_location(placed)
                 if placed != sought:
                     continue
-                if isinstance(error, Corrupt):
+                if isinstance(error, Corrupt) or error.fields.get(KNOWN_LOST):
                     return None
                 waited = True
                 if self._has_waited_in_vain():

@@ -102,6 +102,18 @@ async def test_block_is_given_up_only_when_it_stays_away(
         assert (await site.restore(bucket="photos", to_bucket="back")).proven == 1
 
 
+async def test_backup_does_not_wait_for_a_block_that_is_known_lost(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def fail(*_: Any, **__: Any) -> Any:
+        raise Unavailable("blocks.unreadable", "its device has failed", known_lost=True)
+
+    await site.put("k", LARGE)
+    monkeypatch.setattr(site.shelf, "read", fail)
+    monkeypatch.setattr(copier.Copier, "_has_waited_in_vain", lambda _: waits.append(True) or True)
+    waits = list[bool]()
+    assert "'k'" in (await site.node.run("backup.run", policy="all")).error
+    assert not waits
+
+
 async def test_idle_time_is_restored_and_a_full_backup_leaves_no_gap(site: Site) -> None:
     await site.put("k", b"kept")
     await archiving(site)
