@@ -111,6 +111,7 @@ class Walker:
         )
         self._shards: dict[GroupId, ShardScans] = {}
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
+        self._has_unreadable = False
         self._known: set[DeviceId] = set()
         """Every device that has been seen, or that a layout in use names. Removing a node deletes its devices."""
         self._recent: dict[DeviceId, int] = {}
@@ -277,6 +278,7 @@ class Walker:
         world, groups = self._read_cluster_state(), self._catalogue.groups()
         self._retain_shards(groups)
         self._retry_deferred(world)
+        self._retry_after_last_loss()
         _ = self._queue.requeue_due()
         with self._queue.filling():
             return Progress.BUSY if await self._advance_scans(world) else Progress.IDLE
@@ -547,6 +549,15 @@ class Walker:
             group, catalogue=self._catalogue, topology=self._topology, presence=self._presence, clock=self._clock
         )
         return ShardScans(group=group, returned=returned)
+
+    def _retry_after_last_loss(self) -> None:
+        """Retries the failed repairs once no block is unreadable, so that those of deleted blocks raise no alert."""
+        had_unreadable, self._has_unreadable = (
+            self._has_unreadable,
+            bool(self._queue.parked and self.sum_counts().unreadable),
+        )
+        if had_unreadable and not self._has_unreadable:
+            _ = self._queue.retry_deferred()
 
     def _retry_deferred(self, world: ClusterState) -> None:
         """Retries deferred repairs as soon as a device returns or the layout changes."""
