@@ -27,9 +27,11 @@ from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore import attempts, destination, history, outcome, records
+from dwd.features.backup.restore.completion import dismiss_completed
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
 from dwd.features.backup.restore.duration import describe_duration
+from dwd.features.backup.restore.held_blocks import release_replaced_blocks
 from dwd.features.backup.restore.history import Restoration
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.item_step import process_items, save_position
@@ -193,7 +195,8 @@ class RestoreKind:
         has_loss = outcome.has_loss(record, proof)
         record = replace(record, ended_unix_ms=self._dr.clock.unix_ms(), arguments=job.arguments if has_loss else {})
         await history.save_restore_record(self._dr, job, record)
-        await outcome.update_status(self._dr, job.fence, record, proof, parse_spec(job.arguments))
+        await outcome.update_status(self._dr, job.fence, record, proof, spec := parse_spec(job.arguments))
+        notes = await dismiss_completed(self._dr, job, record) if spec.is_selective else []
         await history.trim_restore_records(self._dr)
         if has_loss:
             raise await outcome.make_incomplete_error(self._dr, record, proof)
@@ -214,8 +217,9 @@ class RestoreKind:
             result += " (restore again to recover them)"
         if proof.repaired:
             result += f"; unreadable versions repaired: {proof.repaired:,}"
+        notes += await release_replaced_blocks(self._dr, job.fence, spec, proof)
         _log.info("restore verified", job=job_name(job.id), repo=record.repo, backup=record.backup)
-        job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *record.notes)))
+        job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *notes, *record.notes)))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Stops tracking client changes for this job. The shared deletion tracker stays open for a retry."""

@@ -34,8 +34,12 @@ READ_BYTES_MAX = 64 * MIB
 _BATCH_BYTES = 64 * MIB
 
 
-async def list_missing(sources: Sources, job: JobId, token: str = "") -> tuple[list[MissingEntry], str]:
+async def list_missing(
+    sources: Sources, job: JobId, token: str = "", *, with_restorable: bool = False
+) -> tuple[list[MissingEntry], str]:
     """Returns a page of the list, which may be empty, and the next page's token, which is empty after the last page.
+
+    `with_restorable` adds the absent versions among the missing ones that the repository can supply.
 
     Raises NotFound, Conflict if the restore has not ended, and whatever reading the repository raises.
     """
@@ -50,7 +54,8 @@ async def list_missing(sources: Sources, job: JobId, token: str = "") -> tuple[l
         return [], ""
     if not token:
         sources.forget_reopened()
-    entries, following = await _read_page(await sources.reopen(record), record, proof, *_parse_token(token))
+    source = await sources.reopen(record)
+    entries, following = await _read_page(source, record, proof, *_parse_token(token), with_restorable=with_restorable)
     if not following:
         sources.forget_reopened()
         entries += [MissingEntry(RANGE, record.lost_changes)] if record.lost_changes else []
@@ -58,7 +63,7 @@ async def list_missing(sources: Sources, job: JobId, token: str = "") -> tuple[l
 
 
 async def _read_page(
-    source: Source, record: Restoration, proof: Proof, after: VersionName | None, skipped: int
+    source: Source, record: Restoration, proof: Proof, after: VersionName | None, skipped: int, *, with_restorable: bool
 ) -> tuple[list[MissingEntry], str]:
     """Lists from `after`, without the first `skipped` entries, which an earlier page had because one key has many."""
     dr, damage, entries = source.dr, proof.damage, list[MissingEntry]()
@@ -71,7 +76,7 @@ async def _read_page(
             async for batch, resume in scan:
                 if damage.last < (batch[0].saved.name if batch else damage.last):
                     break  # the scan of a sample has no end
-                found = await _find_missing(source, record, batch)
+                found = await _find_missing(source, record, batch, with_restorable=with_restorable)
                 entries += found[max(0, skipped - listed) :]
                 listed += len(found)
                 if resume and listed >= skipped:
@@ -86,7 +91,9 @@ async def _read_page(
     return entries, "" if is_complete else f"{sort_key(reached).hex() if reached else ''}:{listed}"
 
 
-async def _find_missing(source: Source, record: Restoration, batch: Sequence[Item]) -> list[MissingEntry]:
+async def _find_missing(
+    source: Source, record: Restoration, batch: Sequence[Item], *, with_restorable: bool
+) -> list[MissingEntry]:
     if not (items := [item for item in batch if not item.is_conflict_record]):
         return []
     bucket, may_be_unreadable = items[0].bucket, bool(record.proof and record.proof.unrepaired)
@@ -101,7 +108,7 @@ async def _find_missing(source: Source, record: Restoration, batch: Sequence[Ite
         is_lacking |= may_be_unreadable and bool(item.listed_as)  # a read cannot tell whether it has its redundancy
         if not is_lacking and not (may_be_unreadable and not await _is_readable(source, item, state)):
             return None
-        reason = await _explain(source, item.saved)
+        reason = "the cluster lacks it" if with_restorable else await _explain(source, item.saved)
         return describe_version(item.saved, reason) if reason else None
 
     checked = await map_concurrent(zip(items, states, shown, strict=True), check, at_once=VERSIONS_AT_ONCE)

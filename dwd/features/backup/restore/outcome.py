@@ -25,6 +25,7 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.records import zero_padded_name
 
 INCOMPLETE_KEPT_MAX = 8
+NEEDS_REVIEW = "users and settings need a review"
 REMARKS_CHARACTERS_MAX = 1_200
 """How much of the notes an error repeats. A job's error is cut at 4 KiB, and its hint comes last."""
 
@@ -152,4 +153,4 @@ def _summarize(record: Restoration, proof: Proof) -> Iterator[str]:
     if record.lost_changes:
         yield f"the changes after {format_stamp_time(record.recovered)} are lost"
     if record.doubts:
-        yield "users and settings need a review"
+        yield NEEDS_REVIEW

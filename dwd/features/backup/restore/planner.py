@@ -291,6 +291,8 @@ def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
         yield f"only the versions in list {spec.only} are restored"
     if spec.damaged:
         yield "only the versions that the cluster cannot read or repair are restored"
+    if spec.only_repairs:
+        yield "if all are repaired, the backup policies within that scope run, which releases the replaced blocks"
     if spec.sample:
         yield "ONLY A SAMPLE of the keys is restored"
     if spec.first:

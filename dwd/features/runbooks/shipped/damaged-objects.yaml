@@ -3,6 +3,7 @@ summary: Find the object versions that cannot be read, and restore just those fr
 description: |
   First bring back every failed node or disk that can come back, and replace the others.
   The run fails if the backup lacks a version. `dwctl backup missing JOB` then lists those.
+  After a full repair, the backup policies run, because they hold the lost blocks until then.
 parameters:
   repo: {required: true, description: Backup repository.}
   bucket: {description: Check only this bucket.}

@@ -11,9 +11,11 @@ from dwd.base.versions import Versioning
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.catalogue.lookup import require_repo
 from dwd.features.backup.restore.progress import status_lines
+from dwd.features.backup.restore.version_lists import ListedRange, ListedVersion, extend_list
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT
-from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.restore_site import OWNER, Site
 
 pytestmark = pytest.mark.slow
@@ -68,3 +70,70 @@ async def test_older_backup_does_not_clear_the_status_of_an_incomplete_restore(s
     assert "missing versions: 1" in "".join(status_lines(fresh.parts))
     assert not (await fresh.node.ended(await fresh.start(versions="none", backup="b1"))).error
     assert not list(status_lines(fresh.parts))
+
+
+async def restore_listed(site: Site, *keys: str, repo: str = "vault") -> str:
+    """Restores the keys with a list, and returns the status."""
+    only = await extend_list(site.parts, "", [ListedVersion("photos", key, "null") for key in keys])
+    await site.node.run("backup.restore", repo=repo, only=only)
+    return "".join(status_lines(site.parts))
+
+
+async def attach_good_copy(site: Site, tmp_path) -> None:
+    secret = repos(site.parts).decrypt_secret(await require_repo(site.parts, "vault"))
+    copy = Repo(location=str(tmp_path / "good"), read_only=True, added_unix_ms=CLOCK.unix_ms() + 1)
+    await repos(site.parts).put("copy", copy, secret=secret)
+
+
+@pytest.mark.parametrize("source", ["copy", "repaired repository"])
+async def test_lists_clear_the_status_when_the_last_missing_version_returns(site, fresh, tmp_path, source):
+    for key in "abc":
+        await site.put(key, os.urandom(30_000))
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    await restore_with_loss(fresh)
+    assert "is incomplete" in await restore_listed(fresh, *"abc")
+    if source == "copy":
+        await attach_good_copy(fresh, tmp_path)
+    else:
+        shutil.copytree(tmp_path / "good", tmp_path / "vault", dirs_exist_ok=True)
+    repo = "copy" if source == "copy" else "vault"
+    for _ in range(3):
+        assert "is incomplete" in await restore_listed(fresh, "a", repo=repo)
+    await fresh.put("b", b"a client's")
+    assert await restore_listed(fresh, "c", repo=repo) == ""
+
+
+async def test_list_clears_the_status_although_a_client_deleted_a_restored_version(site, fresh, tmp_path):
+    await site.put("b", os.urandom(30_000))
+    await site.back_up()
+    for key in "ac":
+        await site.put(key, os.urandom(30_000))
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    await restore_with_loss(fresh)
+    await fresh.delete("b")
+    await attach_good_copy(fresh, tmp_path)
+    assert await restore_listed(fresh, "a", "c", repo="copy") == ""
+
+
+@pytest.mark.parametrize("pattern", ["pages/*", "trees/*.root"])
+async def test_range_clears_the_status_only_if_all_of_it_returns_from_no_older_backup(site, fresh, tmp_path, pattern):
+    await site.put("a", b"old")
+    await site.put("z", b"same")
+    await site.back_up()
+    await site.put("a", b"new")
+    await site.put("m", b"added")
+    await back_up_and_lose(site, tmp_path / "vault", pattern)
+    await fresh.node.ended(job := await fresh.start())
+    (entry,) = await read_missing(fresh, job)
+    whole = ListedRange(entry.bucket, entry.key, entry.last_bucket, entry.last_key)
+
+    async def restore_range(listed: ListedRange, **arguments: str) -> str:
+        await fresh.node.run("backup.restore", only=await extend_list(fresh.parts, "", [], [listed]), **arguments)
+        return "".join(status_lines(fresh.parts))
+
+    assert "is incomplete" in await restore_range(whole, repo="vault")
+    await attach_good_copy(fresh, tmp_path)
+    assert "is incomplete" in await restore_range(whole, repo="copy", backup="b1")
+    assert "is incomplete" in await restore_range(ListedRange("photos", "a", "photos", "b"), repo="copy")
+    assert await restore_range(whole, repo="copy") == ""
+    assert [await fresh.get(key) for key in "amz"] == [b"new", b"added", b"same"]
