@@ -411,7 +411,7 @@ groups:
       summary: Some objects are unreadable
       description: More devices are down than the profiles of some blocks can tolerate. Reads of the affected objects fail. The objects are lost unless one of the devices comes back.
       command: dwctl why cluster
-      runbook: docs/how-to/backups.md#restore-from-a-backup
+      runbook: docs/how-to/lost-objects.md#restore-the-lost-objects
   - alert: BlocksExposed
     expr: sum by (cluster) (dwd_blocks_short{state="exposed"}) > 0
     for: 15m

@@ -73,7 +73,7 @@ def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]
     if waiting := found.waiting - found.waiting_for_space + found.stranded:
         yield f"waiting for devices: {counted(waiting, 'block')}"
     if found.stored.device_failures_tolerated < 0:
-        yield "some blocks cannot be read; `dwctl heal damaged` lists their objects"
+        yield "some blocks cannot be read; `dwctl heal damaged` lists their objects, or what else holds them"
     if found.waiting_for_space:
         yield (
             f"waiting for a node or space: {counted(found.waiting_for_space, 'block')}; rebuilding them now would "

@@ -81,12 +81,13 @@ class ScanPosition:
 
 @frozen
 class DamagedVersion:
-    """`version` is the ID that clients see."""
+    """`version` is the ID that clients see. `entry` is the ID of an entry in the trash."""
 
     key: str
     version: str
     size: int
     state: Readability
+    entry: str = ""
 
 
 @frozen
@@ -156,6 +157,10 @@ class DamageScan:
                 return _build_step([(section, max(floor, known[section])) for section in sections], position, last)
         raise Busy("heal.versions_changing", "the damaged versions keep changing", hint="try again")
 
+    async def judge_extents(self, extents: Sequence[PlacedBlock], sealing: bytes) -> Readability:
+        """Returns the worst state of one object's extents. Raises what `RangeJudge.judge` raises."""
+        return max(await self._judge.judge([_locate_bytes(placed, sealing) for placed in extents]))
+
     async def _collect(self, position: ScanPosition) -> tuple[GroupId, list[_Section], VersionImage] | None:
         """Returns the work for one step, its shard, and the last row that it covers."""
         read_page = partial(self._read_page, position)
@@ -224,7 +229,7 @@ class DamageScan:
         return max(share, stored.length / STEP_BYTES) if self._reads_data and is_new else share
 
     async def _judge_sections(self, row: BucketRow, sections: Sequence[_Section]) -> list[Readability]:
-        ranges = [_locate_bytes(placed, section.content) for section in sections for placed in section.extents]
+        ranges = [_locate_bytes(placed, section.content.sealing) for section in sections for placed in section.extents]
         verdicts = iter(await self._judge.judge(ranges))
         return [
             max([next(verdicts) for _ in section.extents]) if section.extents else self._judge_inline(row, section)
@@ -250,10 +255,10 @@ class DamageScan:
         return self._context.clock.monotonic() + CALL_SECONDS
 
 
-def _locate_bytes(placed: PlacedBlock, content: Content) -> BlockRange:
+def _locate_bytes(placed: PlacedBlock, sealing: bytes) -> BlockRange:
     """Returns the stored bytes that an extent needs. Compressed or encrypted data needs all of its block or member."""
     offset, length = placed.member.start if placed.member else 0, placed.content.length
-    if placed.length and not placed.content.packing and not content.sealing:
+    if placed.length and not placed.content.packing and not sealing:
         offset, length = offset + placed.start, placed.length
     owner = Owner(bucket=placed.owned.bucket, key=placed.owned.key)
     return BlockRange(stored=placed.owned.stored, owner=owner, offset=offset, length=length)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from random import Random  # noqa: TID251 - any bytes will do, as long as they repeat
@@ -31,6 +32,19 @@ def corrupt(disk, stored):
     flip(volume, offset)
 
 
+def delete_volumes(store):
+    store.daemon.end()
+    for volume in list(store.disks[0].rglob("volume-*")):
+        volume.unlink()
+    store.start()
+    until("status reports the loss", lambda: "dwctl heal damaged" in store.node.dwctl("status").out)
+
+
+def wait_until_healthy(dwctl):
+    until("the store is healthy", lambda: dwctl("status").json["health"] == "healthy", seconds=40)
+    until("no repair fails", lambda: not dwctl("heal", "status").json["nodes"][0]["parked"], seconds=4)
+
+
 def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(tmp_path):
     with ExitStack() as stack:
         store = DiskStore(tmp_path, stack, disks=1, mounts=False)
@@ -52,6 +66,8 @@ def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(t
         unread = run("dwctl.main", "heal", "damaged", env=store.node.env).good()
         assert f"checked {len(store.written)} versions" in unread.err
         assert "pass --pages" in unread.err
+        read = run("dwctl.main", "heal", "damaged", "--pages", env=store.node.env).good()
+        assert "verified their fragments; those of absent nodes were not checked" in read.err
         listed = store.list_damaged("--pages")
         assert {member, parts, newer} < listed == store.find_failing_reads()
         assert store.list_damaged("--pages", "--unrepairable") > listed
@@ -122,8 +138,98 @@ def test_deleted_volumes_and_a_lost_only_node_are_listed(tmp_path):
         lines = dwctl("heal", "damaged").out
         run("dwctl.main", "restore", "vault", "--only", "-", "--yes", env=store.node.env, stdin=lines).good()
         assert store.find_failing_reads() == set()
-        dwctl("backup", "run", "all").good()  # the policy holds the replaced blocks until then
-        until("the store is healthy", lambda: dwctl("status").json["health"] == "healthy", seconds=40)
+        assert "run `dwctl backup run all`" in dwctl("heal", "damaged").good().err
+        dwctl("backup", "run", "all").good()
+        wait_until_healthy(dwctl)
+
+
+def test_runbook_ends_with_a_healthy_status(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        store.fill("files", "auto", Random(4), is_versioned=True)
+        store.back_up()
+        delete_volumes(store)
+        dwctl("runbook", "run", "damaged-objects", "repo=vault", "--yes").good()
+        assert store.find_failing_reads() == set()
+        wait_until_healthy(dwctl)
+        assert json.loads(dwctl("heal", "damaged").good().err)["summary"]["notes"] == []
+
+
+def test_backup_does_not_wait_for_a_failed_disk(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        store.s3.create_bucket(Bucket="files")
+        store.back_up()
+        store.put("files", "newer", content("newer", 2_000_000))
+        store.destroy_disks(store.disks)
+        ran = store.node.dwctl("backup", "run", "all", "--timeout", "20s")
+        assert "missing the data of 1 unreadable version" in ran.err
+
+
+def test_lost_objects_in_the_trash_are_named_until_they_are_purged(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl, s3 = store.node.dwctl, store.s3
+        for bucket in ("files", "gone"):
+            s3.create_bucket(Bucket=bucket)
+        store.back_up()
+        lost = {store.put("files", f"k{number}", content(str(number), 20_000))[:2] for number in range(2)}
+        lost.add(store.put("gone", "large", content("large", 20_000_000))[:2])
+        delete_volumes(store)
+        assert dwctl("restore", "vault", "--damaged", "--yes").code == Exit.FAILED
+        assert sum(job["kind"] == "backup.run" for job in dwctl("job", "list", "--all").json["jobs"]) == 1
+        sound = {store.put("files", f"a{number}", content("a", 9_000 * (number % 2)))[:2] for number in range(140)}
+        for bucket, key in lost | sound:
+            s3.delete_object(Bucket=bucket, Key=key)
+        s3.delete_bucket(Bucket="gone")
+
+        ran = run("dwctl.main", "heal", "damaged", env=store.node.env).good()
+        assert "the trash holds lost blocks in 3 entries" in ran.err
+        assert not ran.out
+        assert dwctl("heal", "damaged", "--trash", "--pages").code == Exit.USAGE
+        ran = dwctl("heal", "damaged", "--trash").good()
+        entries = [json.loads(line) for line in ran.out.splitlines()]
+        assert {(entry["bucket"], entry["key"]) for entry in entries} == lost
+        assert json.loads(ran.err)["summary"]["checked"] == len(lost | sound)
+        for entry in entries:
+            dwctl("trash", "purge", entry["bucket"], entry["key"], "--entry", entry["entry"], "--yes").good()
+        notes = dwctl("heal", "damaged").good().err
+        assert ("trash" in notes, "run `dwctl backup run all`" in notes) == (False, True)
+        dwctl("backup", "run", "all").good()
+        wait_until_healthy(dwctl)
+        assert len(dwctl("trash", "list", "files").good().out.splitlines()) == len(sound)
+
+
+def test_list_of_missing_versions_is_restored_from_another_repository(tmp_path):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl, env = store.node.dwctl, store.node.env
+        store.s3.create_bucket(Bucket="files")
+        for key in ("a", 'é "b"', "c/d e", "f"):
+            store.put("files", key, content(key, 100_000))
+        store.back_up()
+        copy = shutil.copytree(tmp_path / "repo", tmp_path / "copy")
+        for name in store.written:
+            store.s3.delete_object(Bucket="files", Key=name[1])
+        for pack in (tmp_path / "repo").glob("packs/*"):
+            pack.write_bytes(b"")
+        job = json.loads(dwctl("restore", "vault", "--yes").err)["error"]["fields"]["job"]
+        dwctl("backup", "repo", "attach", "offsite", str(copy), "--identity", str(tmp_path / "key")).good()
+
+        def list_missing():
+            return run("dwctl.main", "backup", "missing", job, "--json", env=env).good().out
+
+        lines = list_missing().splitlines(keepends=True)
+        assert len(lines) == len(store.written)
+        (listed := tmp_path / "missing.jsonl").write_text(lines[1])
+        assert f"{job} is still incomplete" in dwctl("restore", "offsite", "--only", str(listed), "--yes").good().out
+        assert f"{job} is incomplete" in dwctl("status").out
+        assert len(store.find_failing_reads()) == len(lines) - 1
+
+        run("dwctl.main", "restore", "offsite", "--only", "-", "--yes", env=env, stdin=list_missing()).good()
+        assert (store.find_failing_reads(), list_missing()) == (set(), "")
+        assert "incomplete" not in dwctl("status").out
 
 
 def test_blocks_that_a_tier_has_lost_differ_from_a_tier_that_is_down(tmp_path):

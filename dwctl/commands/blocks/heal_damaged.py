@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 EXAMPLE = "Example: dwctl heal damaged > damaged.jsonl; dwctl heal damaged photos --node n2"
 PAGE_SECONDS = 180.0
 ATTEMPTS = 3
-COUNTS = ("checked", "checked_bytes", "lost", "unavailable", "unrepairable")
+STATES = ("lost", "unavailable", "unrepairable")
+COUNTS = ("checked", "checked_bytes", *STATES)
+PURGE = "`dwctl trash purge BUCKET KEY --entry ID`"
 
 
 def damaged(
@@ -37,6 +39,7 @@ def damaged(
     unrepairable: Annotated[
         bool, typer.Option("--unrepairable", help="Also list readable versions whose blocks cannot be repaired.")
     ] = False,
+    trash: Annotated[bool, typer.Option("--trash", help="List the damaged entries of the trash instead.")] = False,
     device: DeviceOption = None,
     node: NodeOption = None,
     metadata_disk: MetadataDiskOption = None,
@@ -51,9 +54,15 @@ def damaged(
     if region:
         hint = "run `dwctl geo lag BUCKET --list` in that region"
         raise InvalidArgument("heal.region", "a lost region takes the changes that it has not replicated", hint=hint)
+    is_supposed = any((device, node, metadata_disk, rack, zone))
+    if trash and (pages or is_supposed):
+        raise InvalidArgument(
+            "heal.trash", "--trash cannot be combined with --pages or a supposed loss", hint="omit one"
+        )
     request = client.heal_pb.ListDamagedRequest(
         pages=pages,
         unrepairable=unrepairable,
+        trash=trash,
         devices=device or (),
         nodes=node or (),
         metadata_disks=metadata_disk or (),
@@ -61,7 +70,7 @@ def damaged(
         zones=zone or (),
     )
     listing, lines = _Listing(client, request), sink if sys.stdout.isatty() else Output(as_json=True)
-    for name in [bucket] if bucket else _list_buckets(client):
+    for name in [bucket] if bucket else _list_buckets(client, of_trash=trash):
         try:
             request.bucket = name
             print_key_list(lines, listing.read_page, lambda each: f"{each.state:<12}  {_name_version(each)}")
@@ -71,7 +80,9 @@ def damaged(
                 raise
             if isinstance(error, PermissionDenied):
                 listing.add_gap(error, f"cannot check {name}: {error.message}")
-    _print_summary(sink, listing, is_supposed=any((device, node, metadata_disk, rack, zone)))
+    if not (bucket or trash or is_supposed or listing.gaps or any(listing.counts[state] for state in STATES)):
+        listing.notes |= dict.fromkeys(_describe_holders(client))
+    _print_summary(sink, listing, is_supposed=is_supposed)
     if first := listing.first_error:
         message = f"THE LIST IS INCOMPLETE: {join_first_few(listing.gaps, 3)}"
         raise type(first)("heal.list_incomplete", message, hint=first.hint)
@@ -108,13 +119,54 @@ class _Listing:
         self.gaps.append(what)
 
 
-def _list_buckets(client: Client) -> list[str]:
+def _describe_holders(client: Client) -> Iterator[str]:
+    """Says what keeps the unreadable blocks that the status reports, given that no version is damaged."""
+    try:
+        status = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=PAGE_SECONDS)
+        if status.stored.device_failures_tolerated >= 0:
+            return
+        yield "`dwctl status` reports unreadable blocks, but no version that was checked needs them"
+        if entries := _count_lost_trash(client):
+            yield (
+                f"the trash holds lost blocks in {counted(entries, 'entry', 'entries', commas=True)}; "
+                f"`dwctl heal damaged --trash` lists them, and {PURGE} removes one"
+            )
+        request = client.backups_pb.ListBackupPoliciesRequest()
+        policies = client.ask(client.backups.ListBackupPolicies, request, seconds=PAGE_SECONDS).policies
+    except DwError as error:  # the list of versions is complete all the same
+        yield f"cannot tell what else holds unreadable blocks: {error.message}"
+        return
+    holding = [policy.name for policy in policies if policy.held_bytes]
+    for name in holding:
+        yield f"policy {name} holds replaced and deleted blocks until its next run; run `dwctl backup run {name}`"
+    if not (entries or holding):
+        yield "unless the status clears within minutes, an unfinished upload or a conflict record holds them"
+
+
+def _count_lost_trash(client: Client) -> int:
+    listing = _Listing(client, client.heal_pb.ListDamagedRequest(trash=True))
+    for name in _list_buckets(client, of_trash=True):
+        listing.request.bucket, after = name, ""
+        while after := listing.read_page(after)[1]:
+            pass
+    return listing.counts["lost"] + listing.counts["unrepairable"]
+
+
+def _list_buckets(client: Client, *, of_trash: bool) -> list[str]:
+    if of_trash:
+        names, asked = dict[str, None](), client.trash_pb.ListTrashBucketsRequest()
+        while True:
+            page = client.ask(client.trash.ListTrashBuckets, asked)
+            names |= dict.fromkeys(each.bucket for each in page.buckets)
+            if page.next_after <= asked.after:
+                return list(names)
+            asked.after = page.next_after
     request = client.pb.ListBucketsRequest(without_usage=True)
     return [each.name for each in client.ask(client.stub.ListBuckets, request).buckets]
 
 
 def _name_version(version: heal_pb2.DamagedVersion) -> str:
-    return f"{version.version:<16}  {version.bucket}/{version.key}"
+    return f"{version.entry or version.version:<16}  {version.bucket}/{version.key}"
 
 
 def _print_summary(sink: Output, listing: _Listing, *, is_supposed: bool) -> None:
@@ -133,14 +185,17 @@ def _print_summary(sink: Output, listing: _Listing, *, is_supposed: bool) -> Non
         ),
         "the devices that responded read and verified their fragments; those of absent nodes were not checked"
         if request.pages
-        else "the devices answered from their indexes; pass --pages to find corrupt data that no scrub has found yet",
+        else "the devices answered from their indexes"
+        + ("" if request.trash else "; pass --pages to find corrupt data that no scrub has found yet"),
         *listing.notes,
     ]
     if counts["unrepairable"]:
         lines.append(
             f"readable, but in blocks that cannot be repaired: {counts['unrepairable']:,}"
-            + ("" if request.unrepairable else "; pass --unrepairable to list them too")
+            + ("" if request.unrepairable or request.trash else "; pass --unrepairable to list them too")
         )
-    if counts["lost"] and not is_supposed:
+    if request.trash and (counts["lost"] or counts["unrepairable"]):
+        lines.append(f"if no failed disk can come back, remove each entry with {PURGE}")
+    elif counts["lost"] and not is_supposed:
         lines.append("if no failed disk can come back, run `dwctl restore REPO --only FILE` with this list in FILE")
     print_stderr("".join(f"{line}\n" for line in lines))

@@ -83,7 +83,9 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
         redundancy.stored.ClearField("device_failures_tolerated")
         redundancy.stored.ClearField("node_failures_tolerated")
     if redundancy.stored.device_failures_tolerated < 0:
-        reply.reasons.append("some blocks cannot be read; `dwctl heal damaged` lists their objects")
+        reply.reasons.append(
+            "some blocks cannot be read; `dwctl heal damaged` lists their objects, or what else holds them"
+        )
 
 
 def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:

@@ -36,13 +36,16 @@ RULES = (
         summary="Some objects are unreadable",
         meaning="More devices are down than the profiles of some blocks can tolerate.",
         impact="Reads of the affected objects fail. The objects are lost unless one of the devices comes back.",
-        diagnosis="Find the devices that are down. `dwctl heal list` shows the affected objects.",
+        diagnosis=(
+            "Find the devices that are down. `dwctl heal damaged` lists the affected objects. If there are none, it "
+            "says what else holds the blocks."
+        ),
         command="dwctl why cluster",
         mitigation=(
             "Bring any of the failed nodes or disks back online, and do not retire them. If that is impossible, "
             "restore the objects from a backup."
         ),
-        runbook="docs/how-to/backups.md#restore-from-a-backup",
+        runbook="docs/how-to/lost-objects.md#restore-the-lost-objects",
         inhibits=tuple(Inhibition(rule=name) for name in ("BlocksDegraded", "BlocksExposed", "RepairsFailing")),
     ),
     Rule(

@@ -874,6 +874,7 @@ class ListDamagedRequest(_message.Message):
     METADATA_DISKS_FIELD_NUMBER: _builtins.int
     RACKS_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
+    TRASH_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     after: _builtins.str
     """The previous page's `next_after`."""
@@ -881,6 +882,8 @@ class ListDamagedRequest(_message.Message):
     """If true, every fragment is read and verified. Otherwise the devices answer from their indexes."""
     unrepairable: _builtins.bool
     """If true, readable versions in blocks that cannot be repaired are listed too."""
+    trash: _builtins.bool
+    """If true, the bucket's trash is checked instead. It excludes `pages` and a supposed loss."""
     @_builtins.property
     def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -903,10 +906,11 @@ class ListDamagedRequest(_message.Message):
         metadata_disks: _abc.Iterable[_builtins.str] | None = ...,
         racks: _abc.Iterable[_builtins.str] | None = ...,
         zones: _abc.Iterable[_builtins.str] | None = ...,
+        trash: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "devices", b"devices", "metadata_disks", b"metadata_disks", "nodes", b"nodes", "pages", b"pages", "racks", b"racks", "unrepairable", b"unrepairable", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "devices", b"devices", "metadata_disks", b"metadata_disks", "nodes", b"nodes", "pages", b"pages", "racks", b"racks", "trash", b"trash", "unrepairable", b"unrepairable", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -921,6 +925,7 @@ class DamagedVersion(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     SIZE_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    ENTRY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     version: _builtins.str
@@ -928,6 +933,8 @@ class DamagedVersion(_message.Message):
     size: _builtins.int
     state: _builtins.str
     """"lost", "unavailable" (until a node or remote tier responds again), or "unrepairable" (readable without redundancy)."""
+    entry: _builtins.str
+    """The ID of the entry, if the trash is checked."""
     def __init__(
         self,
         *,
@@ -936,12 +943,15 @@ class DamagedVersion(_message.Message):
         version: _builtins.str = ...,
         size: _builtins.int = ...,
         state: _builtins.str = ...,
+        entry: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_entry", b"_entry", "entry", b"entry"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "size", b"size", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_entry", b"_entry", "bucket", b"bucket", "entry", b"entry", "key", b"key", "size", b"size", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__entry: _TypeAlias = _typing.Literal["entry"]  # noqa: Y015
+    _WhichOneofArgType__entry: _TypeAlias = _typing.Literal["_entry", b"_entry"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__entry) -> _WhichOneofReturnType__entry | None: ...
 
 Global___DamagedVersion: _TypeAlias = DamagedVersion  # noqa: Y015
 
