@@ -217,6 +217,22 @@ async def test_damage_after_a_count_of_all_rows_shows_before_the_next_one(shard)
     assert (-1, -1) in shard.walker.summarize_protection().tolerances
 
 
+async def test_failed_repair_is_retried_at_once_when_the_last_unreadable_block_is_deleted(shard, monkeypatch):
+    monkeypatch.setattr(heal_queue, "PARKED_SECONDS", heal_queue.PARKED_SECONDS_MAX)
+    await shard.walk()
+    shard.add(replace(shard.rows[bytes(16)], missing=(0, 1, 2)))
+    await shard.walk(2)
+    (item,) = shard.queue.take()
+    shard.queue.defer(item, "blocks.unreadable", "no fragment is left")
+    shard.queue.mark_done(item)
+    await shard.walk(3)
+    assert shard.queue.count_failed() == 1
+    shard.add(replace(shard.rows[bytes([1]) * 16]))  # moves the shard's position
+    del shard.rows[item.block]
+    await shard.walk(3)
+    assert shard.queue.count_failed() == 0
+
+
 async def test_repairs_of_newer_blocks_do_not_cancel_out_counted_ones(shard):
     shard.cluster.set_health(4, DeviceHealth.LOST)
     await shard.walk()
