@@ -137,3 +137,13 @@ async def test_range_clears_the_status_only_if_all_of_it_returns_from_no_older_b
     assert "is incomplete" in await restore_range(ListedRange("photos", "a", "photos", "b"), repo="copy")
     assert await restore_range(whole, repo="copy") == ""
     assert [await fresh.get(key) for key in "amz"] == [b"new", b"added", b"same"]
+
+
+async def test_lost_settings_stay_in_the_status_when_all_versions_are_back(site, fresh, tmp_path):
+    await site.put("a", os.urandom(30_000))
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    for file in (tmp_path / "vault").glob("control/*"):
+        file.unlink()
+    await restore_with_loss(fresh)
+    await attach_good_copy(fresh, tmp_path)
+    assert "is incomplete (users and settings need a review)" in await restore_listed(fresh, "a", repo="copy")
