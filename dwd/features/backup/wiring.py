@@ -10,6 +10,7 @@ from dwd.features.backup.api.peers import GrpcPeers
 from dwd.features.backup.api.restore_peers import GrpcRestorePeers, restore_sources
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.flush import flush_collected, force_flush_all
+from dwd.features.backup.capture.held_blocks import release_replaced_blocks
 from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
@@ -38,7 +39,11 @@ from dwd.runtime.worker import Worker
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     dr, sources = dr_context(context), instant_restores(context).sources
     restore = RestoreKind(
-        sources, partial(force_flush_all, dr), partial(flush_collected, dr), GrpcRestorePeers(context)
+        sources,
+        partial(force_flush_all, dr),
+        partial(flush_collected, dr),
+        GrpcRestorePeers(context),
+        partial(release_replaced_blocks, dr),
     )
     run = RunKind(dr, GrpcPeers(context))
     return run, restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)

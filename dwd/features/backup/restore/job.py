@@ -22,6 +22,7 @@ from dwd.base.json_form import from_json
 from dwd.base.units import format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
+from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
@@ -31,8 +32,7 @@ from dwd.features.backup.restore.completion import dismiss_completed
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
 from dwd.features.backup.restore.duration import describe_duration
-from dwd.features.backup.restore.held_blocks import release_replaced_blocks
-from dwd.features.backup.restore.history import Restoration
+from dwd.features.backup.restore.history import Proof, Restoration
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.item_step import process_items, save_position
 from dwd.features.backup.restore.peers import RestorePeers
@@ -51,6 +51,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.version_lists import require_selective_restores
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.restore.commands import CloseVigil
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.context import upgrade_pending_error
@@ -75,14 +76,15 @@ class RestoreKind:
         flush: Callable[[str, Stamp], Awaitable[None]],
         flush_collected: Callable[[str], Awaitable[None]] | None = None,
         peers: RestorePeers | None = None,
+        release: Callable[[Fence, Scope, bool], Awaitable[list[str]]] | None = None,
     ) -> None:
         """Creates the job kind.
 
         `flush` takes a repository and a timestamp. It waits a limited time for this cluster's continuous backups to
         that repository to reach the timestamp. `flush_collected` archives the changes that wait for an interval.
-        Without `peers`, no other node takes part.
+        Without `peers`, no other node takes part. `release` makes backup policies release the replaced blocks.
         """
-        self._flush_collected, self._peers = flush_collected, peers
+        self._flush_collected, self._peers, self._release = flush_collected, peers, release
         self._sources, self._dr, self._flush = sources, sources.dr, flush
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
@@ -217,9 +219,13 @@ class RestoreKind:
             result += " (restore again to recover them)"
         if proof.repaired:
             result += f"; unreadable versions repaired: {proof.repaired:,}"
-        notes += await release_replaced_blocks(self._dr, job.fence, spec, proof)
+        notes += await self._release_replaced_blocks(job, spec, proof)
         _log.info("restore verified", job=job_name(job.id), repo=record.repo, backup=record.backup)
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *notes, *record.notes)))
+
+    async def _release_replaced_blocks(self, job: RunningJob, spec: RestoreSpec, proof: Proof) -> list[str]:
+        has_replaced = proof.repaired or (spec.only_repairs and proof.proven)
+        return await self._release(job.fence, spec.target, spec.only_repairs) if self._release and has_replaced else []
 
     async def cancelled(self, job: RunningJob) -> None:
         """Stops tracking client changes for this job. The shared deletion tracker stays open for a retry."""

@@ -11,26 +11,28 @@ from dwd.base.errors import DwError
 from dwd.base.ids import job_name
 from dwd.features.backup.capture.policy_cursors import RUN_KIND, policy_cursors
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.restore.core.spec import KIND, RestoreSpec
-from dwd.features.backup.restore.history import Proof
+from dwd.features.backup.core.saved import Scope
 from dwd.meta.core.fencing import Fence
 
 
-async def release_replaced_blocks(dr: DrContext, fence: Fence, spec: RestoreSpec, proof: Proof) -> list[str]:
-    """Call it after a restore that lacks nothing. Returns a note for each policy that holds replaced blocks."""
-    if not (proof.repaired or (spec.only_repairs and proof.proven)):
-        return []
-    notes, target = list[str](), spec.target
+async def release_replaced_blocks(dr: DrContext, fence: Fence, target: Scope, is_repaired: bool) -> list[str]:
+    """Returns a note for each policy that holds blocks which a restore into `target` has replaced.
+
+    `is_repaired` says that no damaged version is left there. Only then are policies started.
+    """
+    notes = list[str]()
     for name, cursor in [(record.name, record.value) async for record in policy_cursors(dr).each()]:
         scope = cursor.source.scope
         is_covered = target.covers(scope.bucket, scope.prefix)
         if not cursor.hold or cursor.archive or not (is_covered or scope.covers(target.bucket, target.prefix)):
             continue  # an archiver releases the blocks by itself
         note = f"policy {name} holds the replaced blocks until its next run; run `dwctl backup run {name}`"
-        if spec.only_repairs and is_covered:
+        if is_repaired and is_covered:
             arguments = {"policy": name, "automatic": "true"}
             try:
-                job, _ = await dr.jobs.start(RUN_KIND, arguments, asked_by=KIND, deadline=dr.deadline(), fence=fence)
+                job, _ = await dr.jobs.start(
+                    RUN_KIND, arguments, asked_by="restore", deadline=dr.deadline(), fence=fence
+                )
             except DwError as error:
                 note += f" (it did not start: {error.message})"
             else:
