@@ -166,3 +166,36 @@ def test_repository_is_refused_inside_the_folders_of_another(site):
     (site.folder / "link").symlink_to(site.folder / "usb")
     assert "backup repository outer" in site.refusal(*site.add_repo("inner", str(site.folder / "link" / "archive")))
     site.do(*site.add_repo("beside", str(site.folder / "usb" / "second")))
+
+
+def mirror_inward(source, target, *options, remote="cloud"):
+    return ("bucket", "mirror", f"s3://{source}", target, "--remote", remote, "--every", "10s", "--yes", *options)
+
+
+def test_inward_mirror_is_refused_where_this_cluster_keeps_a_repository(site):
+    site.create("home")
+    site.create("incoming", "a")
+    site.do(*site.add_repo("home", "by-name:home/repo"))
+    for option in ("--delete", "--versions"):
+        assert "backup repository home" in site.refusal(*mirror_inward("incoming", "home", option))
+
+
+def test_inward_mirror_keeps_a_repository_that_is_added_to_its_target_later(site):
+    site.create("inbox")
+    site.create("outbox", "a")
+    site.run_first_pass(mirror_inward("outbox", "inbox", "--delete"))
+    site.do(*site.add_repo("inbox", "by-name:inbox/repo"))
+    files = site.contents("inbox")
+    site.s3.put_object(Bucket="inbox", Key="stray", Body=b"")
+    until("the next pass has deleted", lambda: not site.s3.list_objects_v2(Bucket="inbox", Prefix="stray")["KeyCount"])
+    assert site.contents("inbox") == files
+
+
+def test_mirrors_to_one_bucket_are_recognized_under_another_address(site):
+    site.create("twice")
+    site.create("early", "shared", "x")
+    site.create("tardy", "shared", "y")
+    job = site.run_first_pass(site.mirror("early", "twice"))["job"]
+    assert f"mirror {job}" in site.refusal(*site.mirror("tardy", "twice", "--delete", remote="by-name"))
+    assert site.run_first_pass(site.mirror("tardy", "twice", remote="by-name"))["troubles"] == 1
+    assert site.contents("twice") == {"shared": b"early", "x": b"early", "y": b"tardy"}

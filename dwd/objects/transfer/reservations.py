@@ -6,17 +6,23 @@ so a repository at the top of a bucket can share that bucket with a tier in a fo
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from urllib.parse import urlsplit
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.values import SOURCE_ETAG
 
 OVERLAP = "remote.overlap"
+PROBE_SECONDS = 5.0
+"""How long to wait for the remote of another job, whose outage must not stop a mirror."""
 _AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
 
 
@@ -65,6 +71,32 @@ async def is_reserved_in(
     if reservation.recognize:
         return await reservation.recognize(opened)
     return any([await read_first_page(opened, prefix=prefix, after="") for prefix in reservation.prefixes])
+
+
+async def find_local_files(reservation: Reservation, local: RemoteBucket, remotes: Remotes) -> list[RemoteObject]:
+    """Returns a few of the owner's files if its remote leads back to this local bucket, and otherwise none.
+
+    The bucket may hold a mere copy of them, so the owner's remote is asked for one. If it does not answer, the files
+    count as the owner's.
+    """
+    if reservation.bucket != local.name:
+        return []
+    pages = [await read_first_page(local, prefix=prefix, after="") for prefix in reservation.prefixes]
+    files = [file for page in pages if page and (file := await local.find(page[0].key))]
+    with suppress(DwError, TimeoutError):
+        async with asyncio.timeout(PROBE_SECONDS):
+            for ours in files:
+                theirs = await (await remotes.bucket(reservation.remote, reservation.bucket)).find(ours.key)
+                if _is_same_write(ours, await local.find(ours.key)):  # the owner has not changed it meanwhile
+                    return files if _is_same_write(ours, theirs) else []
+    return files
+
+
+def _is_same_write(first: RemoteObject, second: RemoteObject | None) -> bool:
+    """Compares two HEAD responses, whose times may be in whole seconds."""
+    if second is None or abs(first.modified_unix_ms - second.modified_unix_ms) >= 1_000:
+        return False
+    return (first.size, first.headers.user.get(SOURCE_ETAG)) == (second.size, second.headers.user.get(SOURCE_ETAG))
 
 
 def make_overlap_error(location: str, owner: str, *, hint: str = "choose another bucket, prefix or folder") -> Conflict:

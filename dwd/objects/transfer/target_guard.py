@@ -6,30 +6,45 @@ fails only the keys that are theirs.
 Invariant: a running mirror neither writes nor deletes a reserved key, however the overlap came about. It can come about
 without a refusal if a remote gets another address, a repository is attached, or an older release started the mirror.
 
-Hazard: a mirror into a local bucket is checked only against other mirrors. It does not notice a remote that points back
-at this cluster.
+Addresses do not identify a server: it can have several, and a remote can lead back to this cluster. So a bucket of the
+same name is recognized by the objects in it.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
 from dwd.objects.transfer.bucket_pair import BucketOpener, PrefixView
+from dwd.objects.transfer.core.target_history import read_mark
+from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.mirror_job import MirrorSpec
 from dwd.objects.transfer.mirrors import Mirror, list_mirrors
 from dwd.objects.transfer.remotes import Remotes
-from dwd.objects.transfer.reservations import OVERLAP, Reservation, is_reserved_in, is_same_server, make_overlap_error
+from dwd.objects.transfer.reservations import (
+    OVERLAP,
+    PROBE_SECONDS,
+    Reservation,
+    find_local_files,
+    is_reserved_in,
+    is_same_server,
+    make_overlap_error,
+)
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
 _LAST_CHARACTER = "~"
 """No owner of a reservation uses a greater character in its own part of a key."""
+_MARK_SAMPLES = 8
+
+_Sources = Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]]
+"""The prefix of each earlier mirror to a target, and a function that opens its source."""
 
 
 class TargetGuard:
@@ -49,9 +64,11 @@ class TargetGuard:
         """Returns the plan's warnings about a new mirror's target. Raises Conflict remote.overlap."""
         warnings = [
             f"keys that mirror {job_name(other.job.job)} also copies to this target are skipped, and count as failures"
-            for other in self._find_earlier_mirrors(spec, None)
+            for other in await self._find_earlier_mirrors(spec, None)
         ]
-        for reservation in await self._find_reservations(spec):
+        reservations = await self._find_reservations(spec)
+        _check_versions(spec, reservations)
+        for reservation in reservations:
             if reservation.holds(spec.between.prefix):
                 raise make_overlap_error(_describe_target(spec), reservation.owner)
             if spec.deletes and not reservation.is_retired:
@@ -62,38 +79,52 @@ class TargetGuard:
 
     async def protect(self, spec: MirrorSpec, job: JobId, target: RemoteBucket) -> RemoteBucket:
         """Returns the target for one pass. Raises Conflict remote.overlap if an earlier mirror forbids the pass."""
-        sources = {}
-        for other in self._find_earlier_mirrors(spec, job):
-            open_source = self._places.here if other.spec.outward else self._places.there
-            sources[other.job.job] = (other.spec.between.prefix, partial(open_source, other.spec.between))
-        if not spec.outward and not sources:
-            return target
+        _ = await self._find_sources(spec, job)
+        reservations = await self._find_reservations(spec)
+        _check_versions(spec, reservations)
         return _GuardedTarget(
-            target, await self._find_reservations(spec), partial(self._find_reservations, spec), sources
+            target, reservations, partial(self._find_reservations, spec), partial(self._find_sources, spec, job)
         )
 
+    async def _find_sources(self, spec: MirrorSpec, job: JobId) -> _Sources:
+        open_source = self._places.here if spec.outward else self._places.there
+        return {
+            other.job.job: (other.spec.between.prefix, partial(open_source, other.spec.between))
+            for other in await self._find_earlier_mirrors(spec, job)
+        }
+
     async def _find_reservations(self, spec: MirrorSpec) -> list[Reservation]:
-        between = spec.between
         return [
             reservation
-            for reservation in (await self._list_reservations() if spec.outward else ())
-            if reservation.overlaps(between.prefix)
-            and await is_reserved_in(reservation, between.remote, between.there, self._view, self._remotes)
+            for reservation in await self._list_reservations()
+            if reservation.overlaps(spec.between.prefix) and await self._is_in_target(reservation, spec)
         ]
 
-    def _find_earlier_mirrors(self, spec: MirrorSpec, job: JobId | None) -> list[Mirror]:
+    async def _is_in_target(self, reservation: Reservation, spec: MirrorSpec) -> bool:
+        between = spec.between
+        if spec.outward:
+            return await is_reserved_in(reservation, between.remote, between.there, self._view, self._remotes)
+        if reservation.bucket == between.there and is_same_server(self._view, reservation.remote, between.remote):
+            return False  # it is in the source, of which the target holds a copy
+        files = await find_local_files(reservation, await self._places.here(between), self._remotes)
+        # An imported version has the time and metadata of its original, so only its origin shows that it is a copy.
+        return any(not spec.versions or file.headers.origin is None for file in files)
+
+    async def _find_earlier_mirrors(self, spec: MirrorSpec, job: JobId | None) -> list[Mirror]:
         """Returns the mirrors before `job` that copy another source to the same keys.
 
         Raises Conflict remote.overlap if the two cannot share the target, because one deletes or copies versions.
         """
         earlier = []
         for other in list_mirrors(self._view):
-            if (job is not None and other.job.job >= job) or not self._share_target(spec, other.spec):
+            if job is not None and other.job.job >= job:
                 continue
-            has_same_source = (
-                self._share_remote_bucket(spec, other.spec) and spec.between.here == other.spec.between.here
+            has_same_source = spec.between.here == other.spec.between.here and (
+                spec.outward or self._share_remote_bucket(spec, other.spec)
             )
-            if has_same_source and spec.deletes == other.spec.deletes:
+            if (has_same_source and spec.deletes == other.spec.deletes) or not await self._share_target(
+                spec, other.spec
+            ):
                 continue
             if spec.deletes or other.spec.deletes or spec.versions or other.spec.versions:
                 name = job_name(other.job.job)
@@ -102,11 +133,41 @@ class TargetGuard:
             earlier.append(other)
         return earlier
 
-    def _share_target(self, first: MirrorSpec, second: MirrorSpec) -> bool:
+    async def _share_target(self, first: MirrorSpec, second: MirrorSpec) -> bool:
         shorter, longer = sorted((first.between.prefix, second.between.prefix))
         if first.outward != second.outward or not longer.startswith(shorter):
             return False
-        return self._share_remote_bucket(first, second) if first.outward else first.between.here == second.between.here
+        if not first.outward:
+            return first.between.here == second.between.here
+        return first.between.there == second.between.there and (
+            self._share_remote_bucket(first, second) or await self._has_same_objects(first, second, longer)
+        )
+
+    async def _has_same_objects(self, spec: MirrorSpec, other: MirrorSpec, prefix: str) -> bool:
+        """Returns whether the targets of two outward mirrors list the same writes, and so are one bucket.
+
+        An empty target proves nothing. If the other mirror's remote does not answer, its copies are looked for instead.
+        """
+        target = await self._places.there(spec.between)
+        if not (before := await _list_writes(target, prefix)):
+            return False
+        try:
+            async with asyncio.timeout(PROBE_SECONDS):
+                theirs = await _list_writes(await self._places.there(other.between), prefix)
+        except (DwError, TimeoutError):
+            return spec.between.here != other.between.here and await self._has_copies_of(other, target, prefix)
+        unchanged = before & await _list_writes(target, prefix)
+        last_key = max(theirs, default=("",))[0]
+        return bool(unchanged & theirs) and all(key > last_key for key, *_ in unchanged - theirs)
+
+    async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
+        """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""
+        with suppress(NotFound):  # that source has been deleted
+            originals = await read_first_page(await self._places.here(other.between), prefix=prefix, after="")
+            for original in originals[:_MARK_SAMPLES]:
+                if (copy := await target.find(original.key)) and read_mark(copy) == original.modified_unix_ms:
+                    return True
+        return False
 
     def _share_remote_bucket(self, first: MirrorSpec, second: MirrorSpec) -> bool:
         return first.between.there == second.between.there and is_same_server(
@@ -131,7 +192,7 @@ def check_against_mirrors(view: ControlView, wanted: Reservation, location: str)
 class _GuardedTarget(PrefixView):
     """A mirror's target, which lists no reserved key, and refuses to change the keys of others.
 
-    `sources` gives the prefix of each earlier mirror to this target, and opens its source.
+    Earlier mirrors are looked for again after each listing. One under another address shows only once it has written.
     """
 
     def __init__(
@@ -139,10 +200,12 @@ class _GuardedTarget(PrefixView):
         whole: RemoteBucket,
         reservations: Sequence[Reservation],
         refresh: Callable[[], Awaitable[Sequence[Reservation]]],
-        sources: Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]],
+        find_sources: Callable[[], Awaitable[_Sources]],
     ) -> None:
         super().__init__(whole, "")
-        self._reservations, self._refresh, self._sources = reservations, refresh, sources
+        self._reservations, self._refresh, self._find_sources = reservations, refresh, find_sources
+        self._sources: _Sources | None = None
+        self._finding = asyncio.Lock()
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
         """Lists the keys that are not reserved. It jumps over a reserved prefix, which may hold millions."""
@@ -151,6 +214,7 @@ class _GuardedTarget(PrefixView):
             listing, passed, start = self._whole.pages(prefix=prefix, after=start), start, None
             async with aclosing(listing) as pages:
                 async for page in pages:
+                    self._sources = None
                     if free := tuple(entry for entry in page if self._find_owner(entry.key) is None):
                         yield free
                     if page and (end := self._find_end_of_reservation(page[-1].key)) > max(page[-1].key, passed):
@@ -179,6 +243,7 @@ class _GuardedTarget(PrefixView):
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         """Deletes the objects, except those that were reserved since they were listed."""
+        _ = await self._load_sources()
         self._reservations = await self._refresh()
         owners = {entry.key: owner for entry in objects if (owner := self._find_owner(entry.key))}
         free = [entry for entry in objects if entry.key not in owners]
@@ -188,10 +253,17 @@ class _GuardedTarget(PrefixView):
     async def _require_own(self, key: str) -> None:
         if owner := self._find_owner(key):
             raise Conflict(OVERLAP, f"in the target, this key belongs to {owner}")
-        for job, (prefix, open_source) in self._sources.items():
+        for job, (prefix, open_source) in (await self._load_sources()).items():
             with suppress(NotFound):  # that mirror's source bucket or remote has been deleted
                 if key.startswith(prefix) and await (await open_source()).find(key):
                     raise Conflict(OVERLAP, f"in the target, this key belongs to mirror {job_name(job)}")
+
+    async def _load_sources(self) -> _Sources:
+        """Raises Conflict remote.overlap if an earlier mirror forbids any change."""
+        async with self._finding:
+            if self._sources is None:
+                self._sources = await self._find_sources()
+            return self._sources
 
     def _find_owner(self, key: str) -> str | None:
         return next((reservation.owner for reservation in self._reservations if reservation.holds(key)), None)
@@ -200,6 +272,18 @@ class _GuardedTarget(PrefixView):
         """Returns a key that sorts after the reserved ones around `key`, or "" if `key` is not reserved."""
         prefixes = (prefix for reservation in self._reservations for prefix in reservation.prefixes)
         return next((prefix + _LAST_CHARACTER for prefix in prefixes if key.startswith(prefix)), "")
+
+
+def _check_versions(spec: MirrorSpec, reservations: Sequence[Reservation]) -> None:
+    """Raises Conflict remote.overlap for a mirror of versions, which cannot leave out the keys of others."""
+    for reservation in reservations:
+        if spec.versions and not reservation.is_retired:
+            raise make_overlap_error(_describe_target(spec), reservation.owner, hint="choose another bucket or prefix")
+
+
+async def _list_writes(bucket: RemoteBucket, prefix: str) -> set[tuple[str, str, int]]:
+    page = await read_first_page(bucket, prefix=prefix, after="")
+    return {(entry.key, entry.etag, entry.modified_unix_ms) for entry in page}
 
 
 def _describe_target(spec: MirrorSpec) -> str:

@@ -8,8 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, Unavailable
 from dwd.objects.transfer import target_guard
+from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.mirror_job import prune_target, read_spec
 from dwd.objects.transfer.reservations import Reservation, is_same_server
@@ -30,12 +31,12 @@ async def sides():
     return opened
 
 
-def build_guard(sides, reservations):
+def build_guard(sides, reservations, remotes=None):
     async def list_reservations():
         return list(reservations)
 
-    view = SimpleNamespace(live_jobs=list)
-    return TargetGuard(view=view, places=sides, remotes=None, list_reservations=list_reservations)
+    view = SimpleNamespace(live_jobs=list, remote=lambda _name: None)
+    return TargetGuard(view=view, places=sides, remotes=remotes, list_reservations=list_reservations)
 
 
 async def prune(sides, target):
@@ -82,6 +83,57 @@ async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
     assert await (await guard.protect(specs[1], 1, sides.far)).find("a")
     with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
         await guard.protect(specs[2], 2, sides.far)
+
+
+async def copy(source, target, *keys):
+    copier = Copier(source, target, passing=AsyncMock(), uploads={}, marks=True)
+    for key in keys:
+        await copier.copy(await source.find(key), None)
+
+
+@pytest.mark.parametrize(
+    ("remote", "leads_to", "is_kept"),
+    [("aws", None, False), ("alias", "far", False), ("self", "near", True), ("down", None, True)],
+)
+async def test_inward_mirror_tells_a_repository_in_its_target_from_a_copy_of_it(sides, remote, leads_to, is_kept):
+    sides.near.name = sides.far.name
+    sides.ours._buckets["src"] = sides.ours._buckets["dst"]
+    await copy(sides.far, sides.near, *FILES)
+    failure = None if leads_to else Unavailable("remote.unreachable", "down")
+    remotes = SimpleNamespace(bucket=AsyncMock(return_value=leads_to and getattr(sides, leads_to), side_effect=failure))
+    guard = build_guard(sides, [replace(PACKS, remote=remote)], remotes)
+    target = await guard.protect(read_spec(ARGUMENTS | {"outward": "no", "here": "src"}), 1, sides.near)
+    await target.delete([await sides.near.find(key) for key in FILES])
+    assert await held(sides.near) == {"a": b"1"} | (FILES if is_kept else {})
+
+
+@pytest.mark.parametrize("earlier_target", ["the same", "the same, but down", "another", "another, and down"])
+async def test_mirror_under_another_address_is_noticed_before_its_copies_are_deleted(monkeypatch, earlier_target):
+    sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
+    earlier, later = read_spec(ARGUMENTS | {"remote": "alias"}), read_spec(ARGUMENTS | {"here": "other"})
+    monkeypatch.setattr(
+        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+    )
+    is_same = earlier_target.startswith("the same")
+    written = sides.far if is_same else elsewhere.far
+
+    async def open_remote(between):
+        if between.remote == "alias" and earlier_target.endswith("down"):
+            raise Unavailable("remote.unreachable", "down")
+        return written if between.remote == "alias" else sides.far
+
+    sides.there = open_remote
+    target = await build_guard(sides, []).protect(later, 2, sides.far)  # both targets are still empty
+    await fill(sides.near, {"theirs": b"1"})
+    await copy(sides.near, written, "theirs")
+    await fill(sides.far, {"stray": b""})
+    listed = [entry async for page in target.pages() for entry in page]
+    if is_same:
+        with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+            await target.delete(listed)
+    else:
+        await target.delete(listed)
+    assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else set())
 
 
 def test_single_key_overlaps_its_prefixes_but_no_longer_key():
