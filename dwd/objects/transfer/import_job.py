@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -43,6 +43,9 @@ MANY_FAILURES = 10_000
 """A job that ends with more failures than this has an error code of its own."""
 SWEEPS_MAX = 3
 """The limit on verification sweeps. While clients write to the source, every sweep may find new changes."""
+OUTAGE_PAUSES_SECONDS = (20, 40, 120, 240, 480)
+"""The pauses between further sweeps while the source lists its objects, but serves none. Then they count as failed."""
+REPORT_SECONDS = 20
 FAILURES_CHARACTERS_MAX = 700
 """The room for examples in a job's error. The rest is kept for the counts, and the command that lists all failures."""
 REPLACE, VERSIONS, DELETE, IN_USE, BEST_EFFORT = "replace", "versions", "delete", "in_use", "best_effort"
@@ -187,22 +190,33 @@ async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_
     """Repeats the sweep until nothing differs or SWEEPS_MAX is reached, and records the job's summary.
 
     Raises Conflict if some object could not be copied. With `must_settle`, it also raises Conflict if the last sweep
-    still changed the target. Raises Unavailable if the source serves no object at all, so that the job starts over.
+    still changed the target. While the source serves no object at all, it starts over after each of a few pauses.
     """
-    tally = await sweep.run()
-    while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
-        sweep.tally = tally.start_next_sweep()
-        await job.report(done=0, cursor=encode(sweep.tally))
-        tally = await sweep.run()
-    if tally.failed and (outage := await sweep.find_outage()):
-        await job.report(done=0, cursor=b"")
-        raise Unavailable(outage.code, f"the source lists its objects, but serves none: {outage.message}")
+    tally = await _repeat_sweep(job, sweep)
+    for seconds in OUTAGE_PAUSES_SECONDS:
+        if not (tally.failed and (outage := await sweep.find_outage())):
+            break
+        sweep.start_over()
+        blocker = f"the source, which lists its objects, but serves none: {outage.message}"
+        for _ in range(seconds // REPORT_SECONDS):
+            await job.report(done=0, blocker=blocker, cursor=encode(sweep.tally))
+            await job.wait(REPORT_SECONDS)
+        tally = await _repeat_sweep(job, sweep)
     if must_settle and tally.applied:
         message = f"the source is still being written to: {counted(tally.applied, sweep.noun)} changed in the last pass"
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
     if tally.failed:
         raise _build_incomplete_error(job, tally, sweep)
     _record_summary(job, target, tally, sweep.noun)
+
+
+async def _repeat_sweep(job: RunningJob, sweep: Sweep) -> SweepProgress:
+    tally = await sweep.run()
+    while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
+        sweep.tally = tally.start_next_sweep()
+        await job.report(done=0, cursor=encode(sweep.tally))
+        tally = await sweep.run()
+    return tally
 
 
 def _build_incomplete_error(job: RunningJob, tally: SweepProgress, sweep: Sweep) -> DwError:

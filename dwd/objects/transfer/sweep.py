@@ -151,6 +151,11 @@ class Sweep:
             await self._sync_page(page)
         return await self._finish_sweep()
 
+    def start_over(self) -> None:
+        """Makes the next `run` a first sweep, which tries the unreadable objects again."""
+        self.tally, self._temporary_error = replace(self.tally.start_next_sweep(), sweeps=0), None
+        self._unreadable.clear()
+
     async def _finish_sweep(self) -> SweepProgress:
         """Aborts the uploads of failed objects, unless this is a mirror, and returns the progress."""
         if self._uploads and not self._is_mirror:

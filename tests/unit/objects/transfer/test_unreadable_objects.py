@@ -86,18 +86,36 @@ async def test_good_copy_stays_when_its_replacement_is_damaged(sides, monkeypatc
 
 
 @pytest.mark.parametrize(("copied", "pending"), [(0, 10), (3, 1)])
-async def test_import_waits_while_the_source_lists_objects_but_serves_none(sides, copied, pending) -> None:
+@pytest.mark.parametrize("error", [BROKEN, Unavailable("remote.cut_off", "the connection was closed")])
+async def test_import_waits_while_the_source_lists_objects_but_serves_none(sides, copied, pending, error) -> None:
     kind = ImportKind(sides)
     await fill(sides.far, earlier := {f"a{number}": b"x" for number in range(copied)})
     await carry_out(kind, PAIR)
     await fill(sides.far, later := {f"b{number}": b"x" for number in range(pending)})
-    sides.far.failures = {key: [BROKEN] for key in earlier | later}
+    sides.far.failures = {key: [error] for key in earlier | later}
     job = SoloJob(await kind.plan(PAIR, force=False), PAIR)
-    with pytest.raises(Unavailable, match="serves none"):
-        await kind.verify(job)
-    sides.far.failures = {}
+
+    async def recover(_seconds):
+        if "serves none" in "".join(job.blockers):
+            sides.far.failures = {}
+
+    job.wait = recover
     await kind.verify(job)
     assert await held(sides.near) == earlier | later
+
+
+@pytest.mark.parametrize("error", [BROKEN, Unavailable("remote.cut_off", "the connection was closed")])
+async def test_import_ends_with_counts_and_a_list_when_the_source_never_serves_an_object(sides, error) -> None:
+    kind, keys = ImportKind(sides), [f"k{number:02}" for number in range(12)]
+    await fill(sides.far, dict.fromkeys(keys, b"x"))
+    sides.far.failures = {key: [error] for key in keys}
+    job = SoloJob(await kind.plan(PAIR, force=False), PAIR)
+    job.wait = AsyncMock()
+    with pytest.raises(Conflict, match="12 of 12 objects were not copied") as caught:
+        await kind.verify(job)
+    assert caught.value.hint.startswith("12 objects in the source: 0 identical, 12 missing or different")
+    assert sum(call.args[0] for call in job.wait.await_args_list) >= 15 * 60
+    assert [entry.key for entry in await list_all(kind, PAIR)] == keys
 
 
 async def test_many_damaged_objects_are_no_outage_while_others_are_served(sides) -> None:
