@@ -49,8 +49,8 @@ def undo(
     arguments |= {name: "true" for name, is_set in (switches | {"overwrite": overwrite}).items() if is_set}
     if not list_keys:
         run_job(client, sink, KIND, arguments, replace(flags, yes=True) if check else flags)
-    elif check or flags.force or not flags.wait or current_invocation().plan:
-        hint = "omit --check, --force, --plan and --no-wait"
+    elif flags.force or not flags.wait or current_invocation().plan:
+        hint = "omit --force, --plan and --no-wait"
         raise InvalidArgument("undo.arguments", "--list starts no job", hint=hint)
     else:
         _print_keys(client, sink, prepare_job_arguments(KIND, arguments, sink))

@@ -16,7 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, read_writer
-from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.undo.spec import UNDO_USER, UndoSpec
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
@@ -386,3 +386,22 @@ def _look_alike(current: ObjectRow | None, wanted: ObjectRow | Content | None) -
         return False  # the same bytes may now be under an intruder's key
     has_same_headers = decode_returning_headers(current.headers) == decode_returning_headers(wanted.headers)
     return has_same_headers and encryption == object_encryption(wanted.sealing)
+
+
+def mark_skipped(decisions: list[Decision], changed: set[str], unreadable: set[VersionName]) -> list[Decision]:
+    """Corrects the outcomes of the keys that clients have changed, or whose data the repository cannot supply."""
+
+    def correct(decision: Decision) -> Decision:
+        lost = count_unreadable(decision, unreadable)
+        is_all_lost = lost and lost == len(decision.missing) and not decision.needs_write
+        if is_all_lost or (decision.saved and decision.saved.name in unreadable):
+            return Decision(decision.key, Outcome.UNRECOVERABLE)
+        if decision.key in changed:
+            return Decision(decision.key, Outcome.CHANGED_LATER)
+        return decision._replace(is_partial=True) if lost else decision
+
+    return list(map(correct, decisions))
+
+
+def count_unreadable(decision: Decision, unreadable: set[VersionName]) -> int:
+    return sum(isinstance(version, SavedVersion) and version.name in unreadable for version in decision.missing)

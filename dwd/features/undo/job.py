@@ -21,7 +21,6 @@ from dwd.base.ids import JobId, RegionId, Stamp, job_name, stamp_from_unix_ms, s
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import UNIX_MS_MAX, format_instant, join_first_few
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.wiring import instant_restores
@@ -29,7 +28,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.undo import coverage
 from dwd.features.undo.backups import open_source
 from dwd.features.undo.coverage import Keeping
-from dwd.features.undo.decisions import MISSING_MAX, NO_END, Decision, Outcome, Selection
+from dwd.features.undo.decisions import MISSING_MAX, NO_END, Decision, Selection, count_unreadable, mark_skipped
 from dwd.features.undo.overwriter import Overwriter, overwrite_keys
 from dwd.features.undo.planner import (
     BUCKET,
@@ -65,7 +64,10 @@ from dwd.runtime.pacing import Pacer
 
 TICK_SECONDS = 0.01
 """A pause in which the shards' time passes the job's timestamp."""
-_DAMAGE_HINT = "--list names the keys; --unattributed undoes changes by unknown writers, and --repo adds a backup"
+_DAMAGE_HINT = (
+    "to list every key, repeat the command with `--since {since} --list --check`; "
+    "--unattributed undoes changes by unknown writers, and --repo adds a backup"
+)
 _DOUBT_HINT = "compare the bucket with your own records, then pass --force to `dwctl undo` to accept it"
 
 
@@ -222,8 +224,8 @@ class _Undo:
         if dr.meta.view.get_strong_config(bucket.name):
             if source:
                 overwriter = Overwriter(source, job, bucket, budget)
-                return _mark_skipped(decisions, await overwriter.overwrite(due), overwriter.unreadable)
-            return _mark_skipped(decisions, await overwrite_keys(dr, job, bucket, due), set())
+                return mark_skipped(decisions, await overwriter.overwrite(due), overwriter.unreadable)
+            return mark_skipped(decisions, await overwrite_keys(dr, job, bucket, due), set())
         reverter = Reverter(dr, job, bucket, cursor.stamp)
         if not await reverter.revert([decision for decision in due if decision.saved is None]):
             return None
@@ -231,10 +233,10 @@ class _Undo:
         skipped = await reverter.restore(saved, source, budget) if source else set()
         is_applied = await reverter.put_back(missing, source, budget)
         full = (decision for decision in decisions if len(decision.missing) == MISSING_MAX)
-        if not is_applied or any(_count_unreadable(decision, reverter.unreadable) < MISSING_MAX for decision in full):
+        if not is_applied or any(count_unreadable(decision, reverter.unreadable) < MISSING_MAX for decision in full):
             cursor.has_matched = True
             return None
-        return _mark_skipped(decisions, skipped, reverter.unreadable)
+        return mark_skipped(decisions, skipped, reverter.unreadable)
 
     async def _prepare_bucket(self, *, replaces: bool) -> BucketRow:
         """Makes the bucket keep the objects that are about to be replaced, and returns it. Raises SafetyRefused."""
@@ -304,7 +306,7 @@ class _Undo:
         is_damaged = bool(tally.unresolved or former or cursor.damage)
         if is_damaged or (doubt and needs_proof and not self._details.is_forced):
             await _close_trackers(self._sources, self._job)
-            hint = _DAMAGE_HINT if is_damaged else _DOUBT_HINT
+            hint = _DAMAGE_HINT.format(since=format_instant(stamp_ms(spec.since))) if is_damaged else _DOUBT_HINT
             raise Conflict("undo.incomplete", f"the undo is incomplete: {'; '.join(former + parts)}", hint=hint)
         if not has_written and BUCKET not in self._job.plan.steps:
             parts.insert(0, "nothing is left that this undo would change")
@@ -316,22 +318,3 @@ async def _close_trackers(sources: Sources, job: RunningJob) -> None:
         for group in sources.dr.meta.holders(job.arguments["bucket"]):
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()
-
-
-def _mark_skipped(decisions: list[Decision], changed: set[str], unreadable: set[VersionName]) -> list[Decision]:
-    """Corrects the outcomes of the keys that clients have changed, or whose data the repository cannot supply."""
-
-    def correct(decision: Decision) -> Decision:
-        lost = _count_unreadable(decision, unreadable)
-        is_all_lost = lost and lost == len(decision.missing) and not decision.needs_write
-        if is_all_lost or (decision.saved and decision.saved.name in unreadable):
-            return Decision(decision.key, Outcome.UNRECOVERABLE)
-        if decision.key in changed:
-            return Decision(decision.key, Outcome.CHANGED_LATER)
-        return decision._replace(is_partial=True) if lost else decision
-
-    return list(map(correct, decisions))
-
-
-def _count_unreadable(decision: Decision, unreadable: set[VersionName]) -> int:
-    return sum(isinstance(version, SavedVersion) and version.name in unreadable for version in decision.missing)

@@ -7,22 +7,23 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base import writers
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import SavedVersion
 from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo import coverage
 from dwd.features.undo.archive import open_archive
-from dwd.features.undo.backups import RecoveryPoint, choose_backup
+from dwd.features.undo.backups import RecoveryPoint, choose_backup, open_source
 from dwd.features.undo.coverage import Keeping
-from dwd.features.undo.decisions import NO_END, Decision, Selection
+from dwd.features.undo.decisions import NO_END, Decision, Selection, mark_skipped
 from dwd.features.undo.sample import Sample
 from dwd.features.undo.scan import Page, Scanner
 from dwd.features.undo.settings import SettingsReview, review_settings
@@ -123,17 +124,39 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
 
 
 async def list_decisions(sources: Sources, spec: UndoSpec, after: str) -> Page:
-    """Returns the plan's next keys. A page that is not the last always ends later than `after`."""
+    """Returns the plan's next keys. A page that is not the last always ends later than `after`.
+
+    With `spec.check`, it reads the data that would come from a backup, to tell which keys cannot be recovered.
+    """
     dr, decisions = sources.dr, list[Decision]()
     bucket = await _require_undoable(dr, spec)
-    scanner = await open_scanner(sources, spec, bucket, *await _choose_needed_backup(sources, spec, bucket))
+    point, backup = await _choose_needed_backup(sources, spec, bucket)
+    scanner = await open_scanner(sources, spec, bucket, point, backup)
+    source = await open_source(sources, point, spec, JobId(0)) if point and spec.check else None
     limit = dr.deadline(SAMPLE_SECONDS)
     async with aclosing(scanner.iter_pages(after)) as pages:
         async for page in pages:
-            decisions += page.decisions
+            for decision in page.decisions:
+                if source and decisions and dr.clock.monotonic() > limit:
+                    return Page(decisions, decisions[-1].key, is_last=False)
+                decisions.append(await _check_saved_data(source.view, decision) if source else decision)
             if page.after != after and (len(decisions) >= PAGE_KEYS or dr.clock.monotonic() > limit):
                 return page._replace(decisions=decisions)
     return Page(decisions, after, is_last=True)
+
+
+async def _check_saved_data(backup: SalvageView, decision: Decision) -> Decision:
+    """Returns the decision as the job would correct it after reading the backup."""
+    unreadable = set()
+    for saved in (decision.saved, *decision.missing):
+        if not isinstance(saved, SavedVersion):
+            continue
+        try:
+            for block in saved.blocks:
+                await backup.read_block(block, saved)
+        except Corrupt:
+            unreadable.add(saved.name)
+    return mark_skipped([decision], set(), unreadable)[0]
 
 
 async def open_scanner(

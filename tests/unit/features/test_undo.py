@@ -304,6 +304,39 @@ async def test_undo_goes_on_past_a_damaged_pack_and_names_its_key(plain, tmp_pat
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("page_seconds", [3, -1])
+async def test_list_names_every_key_that_a_damaged_backup_cannot_supply(plain, tmp_path, monkeypatch, page_seconds):
+    await turn_trash_off(plain)
+    await write(plain, OWNER, **{key: key.encode() * 30_000 for key in "abcdefg"})
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    packs = list((tmp_path / "vault").glob("packs/*"))
+    await write(plain, OWNER, z=LARGE)
+    await plain.back_up()
+    since = await now()
+    await write(plain, THIEF, **dict.fromkeys("abcdefgz", b"x"))
+    for pack in packs:
+        pack.write_bytes(b"")
+    spec = parse_spec({"bucket": "photos", "since": since, "access_key": "leaked", "check": "true"}, CLOCK.unix_ms())
+
+    async def list_outcomes():
+        outcomes, after, is_last = [], "", False
+        with monkeypatch.context() as patch:
+            patch.setattr("dwd.features.undo.planner.SAMPLE_SECONDS", page_seconds)
+            while not is_last:
+                decisions, after, is_last = await list_decisions(Sources(plain.parts), spec, after)
+                outcomes += [decision[:2] for decision in decisions]
+        return outcomes
+
+    lost = [(key, "unrecoverable") for key in "abcdefg"]
+    assert await list_outcomes() == [*lost, ("z", "from_backup")]
+    job = await undo(plain, since, access_key="leaked", fails=INCOMPLETE)
+    assert "cannot be recovered, left alone: 7" in job.error
+    assert f"--since {since} --list --check" in job.error
+    assert await list_outcomes() == lost
+
+
+@pytest.mark.slow
 async def test_undo_deletes_no_key_that_a_lost_page_may_have_named(plain, tmp_path):
     await turn_trash_off(plain)
     await write(plain, OWNER, a=b"good")
