@@ -211,7 +211,8 @@ class SeedKind:
 
 def _make_incomplete_error(incomplete: Mapping[str, SyncCheck]) -> Corrupt:
     missing = (
-        f"{counted(check.unreadable, 'version', commas=True)} that {source} cannot read"
+        f"{counted(check.unreadable, 'version', commas=True)} that {source} cannot read "
+        f"({check.present:,} of {check.present + check.unreadable:,} are here)"
         for source, check in incomplete.items()
     )
     source, check = next(iter(incomplete.items()))

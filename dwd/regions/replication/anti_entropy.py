@@ -85,6 +85,8 @@ class SyncCheck:
     """How many of the versions in `left` the other region has, but cannot read."""
     unreadable_bucket: str = ""
     """The first bucket with such a version."""
+    present: int = 0
+    """How many versions this region has in the buckets that were compared."""
     holds: bool = False
     due: float = 0.0
     pause_seconds: float = 0.0
@@ -159,12 +161,14 @@ class AntiEntropy:
         if proof.holds or self._clock.monotonic() < proof.due:
             return proof.holds
         if proof.at == Bookmark():
-            proof.flaw, proof.left, proof.unreadable, proof.unreadable_bucket = "", 0, 0, ""
+            proof.flaw, proof.left, proof.unreadable, proof.unreadable_bucket, proof.present = "", 0, 0, "", 0
         accounts = await self._meta.read(SumAccounts(), deadline=self._clock.monotonic() + LOCAL_SECONDS)
         clashing = {account.name for account in accounts.unsettled}
         results, resume_at = await self.compare(own, other, proof.at, mend=True)
         for diff in results:
             proof.left += diff.counts[Cause.DAMAGED] + diff.counts[Cause.REFUSED]
+            if diff.here and (resume_at is None or resume_at.bucket != diff.bucket):
+                proof.present += diff.here.versions
             if diff.unreadable:
                 proof.unreadable += diff.unreadable
                 proof.unreadable_bucket = proof.unreadable_bucket or diff.bucket

@@ -180,7 +180,7 @@ async def plan_seeding_with_unreadable_object(world: World, monkeypatch, *, is_l
 async def test_seeding_ends_and_counts_what_the_source_has_lost(two: World, monkeypatch) -> None:
     us = two.sites[1]
     run, failures = await plan_seeding_with_unreadable_object(two, monkeypatch, is_lost=True)
-    with pytest.raises(Corrupt, match="everything has arrived except 1 version that eu cannot read"):
+    with pytest.raises(Corrupt, match=r"arrived except 1 version that eu cannot read \(1 of 2 are here\)"):
         await asyncio.wait_for(run.steps(*seed_job.STEPS), 20)
     assert (await us.get("good"), own(us).seeding) == (IN_A_BLOCK, True)
 
