@@ -359,11 +359,14 @@ def test_finish_through_another_remote_ends_the_mirror_and_force_names_what_diff
     finish = (*chosen, "--finish", "--remote=second")
     error = sides.migrate(*finish).json["error"]
     assert (error["code"], "`dwctl bucket compare j" in error["hint"]) == ("migrate.incomplete", True)
-    forced = sides.migrate(*finish, "--force").good().json
+    ran = sides.migrate(*finish, "--force")
+    assert ran.code == 1, ran.err
+    forced = ran.json
     assert forced["buckets"]["forced"].startswith("1 version differs: 'own'")
     listed = sides.node.dwctl("bucket", "compare", forced["incomplete"]["forced"]).good().json
     assert (listed["bucket"], listed["key"], listed["version"], listed["state"]) == ("forced", "own", "null", "extra")
-    assert sides.migrate(*finish).good().json["incomplete"] == forced["incomplete"]
+    repeated = sides.migrate(*finish)
+    assert (repeated.code, repeated.json["incomplete"]) == (1, forced["incomplete"])
     assert sides.node.dwctl("bucket", "mirrors").good().json["mirrors"] == []
 
 

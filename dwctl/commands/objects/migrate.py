@@ -132,6 +132,8 @@ def minio(
     results = [f"{bucket}: {result}" for bucket, result in transfers.results.items()]
     outcome = {"buckets": transfers.results, "incomplete": transfers.incomplete}
     sink.print_result({**summary, **outcome}, "\n".join([*results, advice]))
+    if transfers.incomplete.keys() & chosen.keys():
+        raise typer.Exit(1)
 
 
 def _select_buckets(
