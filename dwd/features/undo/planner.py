@@ -153,7 +153,7 @@ async def _check_saved_data(backup: SalvageView, decision: Decision) -> Decision
             continue
         try:
             for block in saved.blocks:
-                await backup.read_block(block, saved)
+                await backup.read_block_of(saved, block)
         except Corrupt:
             unreadable.add(saved.name)
     return mark_skipped([decision], set(), unreadable)[0]
