@@ -32,7 +32,7 @@ async def dismiss_completed(dr: DrContext, job: RunningJob, record: Restoration)
             notes.append(f"{name} stays incomplete, because its list cannot be read: {error.message}")
             continue
         if not is_complete:
-            notes.append(f"{name} is still incomplete")
+            notes.append(f"{name} is still incomplete; if its list is empty, repeat it or accept it as it is")
         elif earlier.doubts:
             entry = replace(entry, summary=outcome.NEEDS_REVIEW, outdated_until=0)
             await history.incomplete_restores(dr).put(kept.name, entry, fence=job.fence)
@@ -46,23 +46,20 @@ async def dismiss_completed(dr: DrContext, job: RunningJob, record: Restoration)
 async def _is_complete(dr: DrContext, job: RunningJob, earlier: Restoration, record: Restoration) -> bool:
     """Returns whether nothing is left of what the restore `earlier` lacked.
 
-    Its list omits an absent version that the repository can supply. A client may have deleted that, or the repository
-    was repaired and the version is still to be restored. So such a version counts as missing until later restores have
-    brought back as many versions as were missing.
+    The repository may have been repaired since. So an absent version counts as missing even if the repository can
+    supply it, although a client may have deleted it. And lost ranges that no longer show cannot be checked.
     """
     if not earlier.arguments or earlier.proof is None:
         return False
-    later = [kept.value.proof async for kept in history.restorations(dr).each() if kept.value.job > earlier.job]
-    returned = sum(proof.proven - proof.repaired for proof in later if proof)
-    is_short = returned < earlier.proof.missing + earlier.proof.unsaved
     ranges = await _list_restored_ranges(dr, parse_spec(job.arguments), earlier, record)
-    sources, token = Sources(dr), ""
+    sources, token, has_unseen_ranges = Sources(dr), "", earlier.proof.damage.has_lost_names
     while True:
-        entries, token = await list_missing(sources, earlier.job, token, with_restorable=is_short)
+        entries, token = await list_missing(sources, earlier.job, token, with_restorable=True)
         if not all(entry.state == RANGE and any(_contains(each, entry) for each in ranges) for entry in entries):
             return False
+        has_unseen_ranges &= not entries
         if not token:
-            return True
+            return not has_unseen_ranges
         await job.report()
 
 

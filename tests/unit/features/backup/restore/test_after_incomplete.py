@@ -103,16 +103,29 @@ async def test_lists_clear_the_status_when_the_last_missing_version_returns(site
     assert await restore_listed(fresh, "c", repo=repo) == ""
 
 
-async def test_list_clears_the_status_although_a_client_deleted_a_restored_version(site, fresh, tmp_path):
-    await site.put("b", os.urandom(30_000))
-    await site.back_up()
-    for key in "ac":
+async def test_restores_of_other_versions_do_not_clear_the_status(site, fresh, tmp_path):
+    for key in "ab":
         await site.put(key, os.urandom(30_000))
     await back_up_and_lose(site, tmp_path / "vault", "packs/*")
     await restore_with_loss(fresh)
-    await fresh.delete("b")
-    await attach_good_copy(fresh, tmp_path)
-    assert await restore_listed(fresh, "a", "c", repo="copy") == ""
+    shutil.copytree(tmp_path / "good", tmp_path / "vault", dirs_exist_ok=True)
+    await fresh.restore(bucket="photos", to_bucket="elsewhere")
+    assert "is incomplete" in await restore_listed(fresh, "a")
+    assert await restore_listed(fresh, "b") == ""
+
+
+@pytest.mark.parametrize("pattern", ["pages/*", "trees/*.root"])
+async def test_repair_of_the_repository_does_not_make_up_for_a_lost_range(site, fresh, tmp_path, pattern):
+    await site.put("a", b"old")
+    await site.back_up()
+    await site.put("a", b"new")
+    await site.put("m", b"added")
+    await back_up_and_lose(site, tmp_path / "vault", pattern)
+    await restore_with_loss(fresh)
+    shutil.copytree(tmp_path / "good", tmp_path / "vault", dirs_exist_ok=True)
+    assert "is incomplete" in await restore_listed(fresh, "m")
+    await fresh.restore()
+    assert (await fresh.get("a"), list(status_lines(fresh.parts))) == (b"new", [])
 
 
 @pytest.mark.parametrize("pattern", ["pages/*", "trees/*.root"])
