@@ -301,7 +301,8 @@ def test_locked_bucket_under_a_framework_is_undone(world):
     for name in ("patient", "note"):
         s3.put_object(Bucket=bucket, Key=name, Body=b"pay", ObjectLockLegalHoldStatus="ON")
     world.dwctl("eu", "compliance", "enable", "soc2", "--bucket", bucket, "--yes").good()
-    assert world.dwctl(*undo, "--list", json_out=False).good().out.split() == ["goes", "note", "returns", "patient"]
+    for options in (["--list"], ["--list", "--check"]):
+        assert world.dwctl(*undo, *options, json_out=False).good().out.split() == ["goes", "note", "returns", "patient"]
     assert "patient" not in world.dwctl(*undo, "--yes").good().out
     world.dwctl("eu", "compliance", "disable", "soc2", "--bucket", bucket, "--yes").good()  # it forbids plain HTTP
     world.arrives("us", bucket, "note", None)
