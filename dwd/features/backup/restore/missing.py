@@ -39,7 +39,7 @@ async def list_missing(
 ) -> tuple[list[MissingEntry], str]:
     """Returns a page of the list, which may be empty, and the next page's token, which is empty after the last page.
 
-    `with_restorable` adds the absent versions among the missing ones that the repository can supply.
+    `with_restorable` adds the absent and outdated versions among the missing ones that the repository can supply.
 
     Raises NotFound, Conflict if the restore has not ended, and whatever reading the repository raises.
     """
@@ -105,6 +105,7 @@ async def _find_missing(
         if item.absence:
             return describe_version(item.saved, item.absence)._replace(version=item.listed_as)
         is_lacking = state.content is None or (source.spec.overwrite and _is_hidden(item, latest, record))
+        is_lacking |= with_restorable and bool(state.content and state.content.modified < item.content.modified)
         is_lacking |= may_be_unreadable and bool(item.listed_as)  # a read cannot tell whether it has its redundancy
         if not is_lacking and not (may_be_unreadable and not await _is_readable(source, item, state)):
             return None

@@ -10,7 +10,9 @@ import pytest
 from dwd.base.versions import Versioning
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.catalogue.lookup import require_repo
+from dwd.features.backup.restore.missing import list_missing
 from dwd.features.backup.restore.progress import status_lines
+from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.restore.version_lists import ListedRange, ListedVersion, extend_list
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT
@@ -30,9 +32,10 @@ async def back_up_and_lose(site: Site, vault, pattern: str) -> None:
         file.unlink()
 
 
-async def restore_with_loss(site: Site, **arguments: str) -> None:
+async def restore_with_loss(site: Site, **arguments: str) -> int:
     row = await site.node.ended(await site.start(**arguments))
     assert row.error_code == "restore.incomplete", row
+    return row.job
 
 
 @pytest.mark.parametrize("is_same_cluster", [True, False])
@@ -121,9 +124,12 @@ async def test_repair_of_the_repository_does_not_make_up_for_a_lost_range(site, 
     await site.put("a", b"new")
     await site.put("m", b"added")
     await back_up_and_lose(site, tmp_path / "vault", pattern)
-    await restore_with_loss(fresh)
+    job = await restore_with_loss(fresh)
     shutil.copytree(tmp_path / "good", tmp_path / "vault", dirs_exist_ok=True)
     assert "is incomplete" in await restore_listed(fresh, "m")
+    if pattern == "pages/*":  # there can be several such ranges, of which the others are restored by list
+        entries, _ = await list_missing(Sources(fresh.parts), job, "", with_restorable=True)
+        assert [entry.key for entry in entries] == ["a"]
     await fresh.restore()
     assert (await fresh.get("a"), list(status_lines(fresh.parts))) == (b"new", [])
 
