@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 from collections.abc import Callable, Iterable
 from functools import cache
+from itertools import repeat
 
 import google_crc32c
 
@@ -44,7 +45,7 @@ def install(routine: Routine) -> None:
 
 def crc32c(content: bytes | bytearray | memoryview, crc: int = 0) -> int:
     """Returns the CRC32C of `content`. To continue a checksum, pass the checksum so far as `crc`."""
-    if len(content) < PIECE_BYTES or (type(content) is bytes and _routine is extend_with_google_crc32c):
+    if len(content) <= PIECE_BYTES or (type(content) is bytes and _routine is extend_with_google_crc32c):
         return _extend(crc, bytes(content))
     view = memoryview(content)
     address, size = address_of(view), view.nbytes
@@ -60,7 +61,11 @@ def checksum_pages(content: bytes | bytearray | memoryview, page_bytes: int) -> 
         return [crc32c(content)] if size else []
     address = address_of(view)
     *whole, last = range(address, address + size, page_bytes)
-    return [_routine(0, page, page_bytes) for page in whole] + [_routine(0, last, address + size - last)]
+    if _routine is extend_with_google_crc32c and page_bytes == PIECE_BYTES:
+        sums = list(map(_extend, repeat(0), map(_piece_at, whole)))  # this runs no bytecode for each page
+    else:
+        sums = [_routine(0, page, page_bytes) for page in whole]
+    return [*sums, _routine(0, last, address + size - last)]
 
 
 def combine_page_checksums(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:

@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, 
 from dwd.base.ids import DeviceId
 from dwd.blocks.codec import Piece, map_range_to_fragments, rebuild
 from dwd.blocks.devices.fragments import CachedFragments, Fetched, Fragments, Purpose
-from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_fragment
 from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
@@ -126,7 +126,10 @@ class BlockReader:
         if fetched is None or contradicts_row(fetched.head, block) or fetched.head.key.index != index:
             return None
         content = fetched.content
-        is_intact = len(content) == length and (length < block.length or crc32c(content) == block.crc32c)
+        # The pages were just verified in this very buffer, so their checksums stand for their bytes.
+        is_intact = len(content) == length and (
+            length < block.length or checksum_fragment(content, fetched.head.page_checksums) == block.crc32c
+        )
         return FetchedPieces([content], (index,)) if is_intact else None
 
     async def _wait_for_layout(self, block: StoredBlock, deadline: float) -> None:

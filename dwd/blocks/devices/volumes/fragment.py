@@ -96,10 +96,15 @@ def checksum_block(block: Buffer, fragment_bytes: int, pages: Sequence[Sequence[
         return crc32c(block)
     view, crc = memoryview(block), 0
     for index, start in enumerate(range(0, len(view), fragment_bytes)):
-        unpadded = view[start : start + fragment_bytes]
-        whole = len(unpadded) // PAGE_BYTES
-        crc = crc32c(unpadded[whole * PAGE_BYTES :], combine_page_checksums(pages[index][:whole], PAGE_BYTES, crc))
+        crc = checksum_fragment(view[start : start + fragment_bytes], pages[index], crc)
     return crc
+
+
+def checksum_fragment(content: memoryview, pages: Sequence[int], crc: int = 0) -> int:
+    """Extends `crc` over the start of a fragment whose page checksums are known. Only a partial page is read again."""
+    if whole := len(content) // PAGE_BYTES:
+        crc = combine_page_checksums(pages[:whole], PAGE_BYTES, crc)
+    return crc32c(content[whole * PAGE_BYTES :], crc)
 
 
 def encode_head(
@@ -163,8 +168,10 @@ def decode_head(raw: Buffer) -> FragmentHead:
 
 def verify_pages(head: FragmentHead, content: Buffer, *, first_page: int = 0) -> None:
     """Verifies the whole pages in `content`, which starts at `first_page`. Raises Corrupt."""
-    pages = head.page_checksums
-    for number, crc in enumerate(checksum_pages(content, PAGE_BYTES), first_page):
+    pages, computed = head.page_checksums, tuple(checksum_pages(content, PAGE_BYTES))
+    if computed == pages[first_page : first_page + len(computed)]:
+        return
+    for number, crc in enumerate(computed, first_page):
         if crc != pages[number]:
             raise Corrupt(
                 "blocks.page_checksum",
