@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import NoSpace, StorageFailed
-from dwd.base.units import KIB
+from dwd.base.units import KIB, MIB
 from dwd.runtime import libc, portable
 from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.descriptors import RESERVED
@@ -24,6 +24,12 @@ from dwd.runtime.system_errors import translate_os_error, translate_sync_error
 BUFFERS_PER_CALL_MAX = 1024
 """IOV_MAX on Linux."""
 DIRECT_BYTES_MIN = 512 * KIB
+UNCHECKED_BYTES_MAX = 2 * MIB + 128 * KIB
+"""The largest cached read that is tried without first asking whether its pages are cached.
+
+A read that misses starts the kernel's read-ahead. For a larger range that reads only a part, and a busy hard disk must
+then seek again for the rest.
+"""
 
 
 @contextlib.contextmanager
@@ -85,8 +91,10 @@ class OsFile:
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         if not self._reads_nowait:
             return None
-        target, content = allocate_write_once(length)
         try:
+            if length > UNCHECKED_BYTES_MAX and not portable.is_cached(self._descriptor, offset, length):
+                return None
+            target, content = allocate_write_once(length)
             return content if portable.read_nowait(self._descriptor, target, offset) == length else None
         except OSError as error:  # the caller's ordinary read reports a real failure
             self._reads_nowait = error.errno not in libc.UNSUPPORTED

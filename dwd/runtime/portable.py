@@ -12,6 +12,7 @@ import fcntl
 import mmap
 import os
 import stat
+import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -33,6 +34,8 @@ SHARED_MEMORY = "/dev/shm"  # noqa: S108 - the file has no name there
 _RWF_NOWAIT, _MFD_CLOEXEC, _RENAME_NOREPLACE, _AT_FDCWD, _FICLONE = 8, 1, 1, -100, 0x40049409
 _ABSENT = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP})
 _IoVector = ctypes.c_size_t * 2
+_SYS_CACHESTAT = 451
+_CacheRange, _CacheCounts = ctypes.c_uint64 * 2, ctypes.c_uint64 * 5
 
 
 def _get_os_function(name: str) -> Callable[..., int]:
@@ -63,6 +66,24 @@ def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> i
             return _preadv(descriptor, (into,), offset, _RWF_NOWAIT)
     vector = _IoVector(ctypes.addressof(ctypes.c_char.from_buffer(into)) if into else 0, len(into))
     return libc.call("preadv2", descriptor, vector, 1, offset, _RWF_NOWAIT)
+
+
+def is_cached(descriptor: int, offset: int, length: int) -> bool:
+    """Returns whether the page cache has the whole range, without starting any I/O. Source: cachestat(2).
+
+    Returns False if the kernel cannot tell, as before Linux 6.5.
+    """
+    if sys.platform != "linux":
+        return False  # the number means another call there
+    counts = _CacheCounts()
+    try:
+        libc.call("syscall", _SYS_CACHESTAT, descriptor, _CacheRange(offset, length), counts, 0)
+    except OSError as error:
+        if error.errno not in libc.UNSUPPORTED:
+            raise
+        return False
+    cached_pages: int = counts[0]
+    return cached_pages * mmap.PAGESIZE >= offset % mmap.PAGESIZE + length
 
 
 def read_direct(descriptor: int, offset: int, length: int, first_page: bytes = b"") -> memoryview | None:

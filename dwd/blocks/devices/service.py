@@ -16,7 +16,7 @@ from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageF
 from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id
 from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
-from dwd.base.units import KIB, MIB
+from dwd.base.units import MIB
 from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.batches import split_into_requests
 from dwd.blocks.devices.device import Device
@@ -42,8 +42,8 @@ READ_BYTES_MAX = 128 * MIB
 """The memory limit for concurrent client reads. Further reads wait."""
 BACKGROUND_BYTES_MAX = 32 * MIB
 """The memory limit for background work on all devices: repair, verification, scrubbing and compaction."""
-CACHED_BYTES_MAX = 2 * MIB + 64 * KIB
-"""The largest cached read that is served on the event loop. Larger reads use a thread, to avoid blocking the loop."""
+CACHED_BYTES_MAX = PACKED_BLOCK_BYTES_MAX
+"""The largest cached read that is served on the event loop. Copying a block takes about as long as sending it."""
 DEVICE_SHARE = 2
 """One device may use 1/DEVICE_SHARE of each memory limit above.
 

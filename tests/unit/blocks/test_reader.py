@@ -15,11 +15,15 @@ import pytest
 from dwd.base.blocks import Owner
 from dwd.base.errors import Busy, Corrupt, DwError
 from dwd.base.ids import LayoutEpoch, NodeId
+from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import Policy
 from dwd.blocks.core.breaker import FAILURES_MAX
 from dwd.blocks.devices.fragments import Fetched, FragmentRouter
+from dwd.blocks.devices.volumes.fragment import PAGE_BYTES, FragmentKey, encode_head, page_checksums
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.latency import Latencies
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.runtime import portable
 from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")
@@ -132,6 +136,49 @@ async def test_local_copy_is_read_without_a_request_unless_it_is_wrong(
             content[10:30],
             content[65_000:],
         ]
+
+
+@pytest.mark.parametrize("size", [1_000, 2 * PAGE_BYTES, len(BIG)])
+async def test_cached_copy_is_not_returned_when_its_pages_agree_only_with_its_own_header(
+    tmp_path: Path, size: int
+) -> None:
+    async with MemoryCluster(tmp_path, nodes=1) as cluster:
+        store, (device,) = cluster.stores[NodeId(1)], cluster.devices_of(NodeId(1))
+        block = await store.write(BIG[:size], policy=Policy(profile="none"), owner=OWNER, deadline=cluster.soon)
+        read = partial(store.read, block, owner=OWNER, offset=0, length=size, deadline=cluster.soon)
+        assert b"".join(await read()) == BIG[:size]
+        key, wrong = FragmentKey(block.block, 0), bytes([BIG[0] ^ 1]) + BIG[1:size]
+        head = encode_head(
+            key=key,
+            profile=parse_scheme(block.profile),
+            block_length=size,
+            block_crc32c=block.crc32c,
+            length=size,
+            partition=0,
+            layout_epoch=block.layout_epoch,
+            owner=OWNER,
+            pages=page_checksums(wrong),
+        )
+        await cluster.device(device).volumes.put([(key, head, wrong)])
+        with pytest.raises(DwError):
+            await read()
+
+
+async def test_whole_block_is_read_without_a_request_when_cached_and_refused_when_damaged(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(portable, "is_cached", lambda *_: True)  # not every kernel can tell
+    async with MemoryCluster(tmp_path, nodes=1) as cluster:
+        store, content = cluster.stores[NodeId(1)], os.urandom(BLOCK_BYTES)
+        block = await store.write(content, policy=Policy(profile="none"), owner=OWNER, deadline=cluster.soon)
+        read = partial(store.read, block, owner=OWNER, offset=0, length=BLOCK_BYTES, deadline=cluster.soon)
+        await read()
+        with monkeypatch.context() as patch:
+            patch.delattr(FragmentRouter, "get")
+            assert b"".join(await read()) == content
+        flip_byte(cluster.device(*cluster.devices_of(NodeId(1))), content[700_000:])
+        with pytest.raises(Corrupt):
+            await read()
 
 
 @pytest.mark.parametrize("bad", [0, 1])

@@ -139,6 +139,28 @@ def test_cached_read_goes_through_the_c_library_when_python_lacks_the_flag(
     assert portable.read_nowait(descriptor, into, len(CONTENT) - 5) == 5
 
 
+def test_range_counts_as_cached_only_when_every_page_is(tmp_path: Path) -> None:
+    page = mmap.PAGESIZE
+    with (tmp_path / "file").open("wb", buffering=0) as file:
+        file.write(bytes(2 * page))
+        if not portable.is_cached(file.fileno(), 0, page):
+            pytest.skip("this system cannot tell what is cached")
+        assert portable.is_cached(file.fileno(), 1, 2 * page - 1)
+        assert not portable.is_cached(file.fileno(), 1, 2 * page)
+
+
+def test_large_cached_read_is_not_tried_when_the_kernel_cannot_tell_what_is_cached(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    calls: list[object] = []
+    monkeypatch.setattr(portable, "read_nowait", failing(errno.EAGAIN, calls))
+    monkeypatch.setattr(libc, "call", failing(errno.ENOSYS, []))
+    file = OsFiles().open(tmp_path / "file", create=True)
+    assert (file.read_cached(0, 4 * MIB), len(calls)) == (None, 0)
+    assert (file.read_cached(0, MIB), len(calls)) == (None, 1)
+    file.close()
+
+
 @pytest.mark.parametrize(("number", "attempts"), [(errno.EOPNOTSUPP, 1), (errno.EAGAIN, 3)])
 def test_cached_read_is_not_tried_again_only_when_it_is_unsupported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, attempts: int
