@@ -41,6 +41,7 @@ from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
+from dwd.objects.download_pace import PACED_BYTES_MIN
 from dwd.objects.moved_blocks import find_moved_block
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
@@ -225,8 +226,14 @@ class Reader:
 
     def spans(self) -> AsyncGenerator[list[Buffer], None]:
         """Yields the same data as `chunks`, in one list per fetch."""
-        elsewhere = self._answer.inline is not None or isinstance(self._answer, RemoteAnswer)
-        return self._stream_inline_or_remote() if elsewhere else self._stream_blocks()
+        answer, wanted = self._answer, self._range
+        if answer.inline is not None or isinstance(answer, RemoteAnswer):
+            return self._stream_inline_or_remote()
+        if 0 < wanted.end - wanted.start <= PACED_BYTES_MIN and answer.blocks:
+            placed = answer.blocks[0]
+            if placed.offset <= wanted.start and wanted.end <= placed.end:
+                return self._stream_small_range(placed)
+        return self._stream_blocks()
 
     async def _stream_inline_or_remote(self) -> AsyncGenerator[list[Buffer], None]:
         """Yields the object's inline data, or fetches its data from another region or a backup."""
@@ -247,6 +254,11 @@ class Reader:
             )
         whole = self._range.start == 0 and self._range.end == len(plain)
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
+
+    async def _stream_small_range(self, placed: PlacedBlock) -> AsyncGenerator[list[Buffer], None]:
+        """Yields a range within one block that is no larger than the smallest span, so it needs no `SpanQueue`."""
+        with Pin(self._context.pins, self._row.bucket, (placed,)):
+            yield list(await self._read_plaintext(placed, self._range.start, self._range.end - self._range.start))
 
     async def _stream_blocks(self) -> AsyncGenerator[list[Buffer], None]:
         """Yields spans, prefetching the next if memory allows. A read of only one span needs no separate task."""

@@ -25,6 +25,7 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.shard.commands import Expired, ExpireVersions
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.objects import read
+from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
 from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.runtime.files import Buffer
@@ -98,6 +99,22 @@ async def test_only_the_version_being_read_is_kept_when_a_key_is_overwritten(sit
     assert await complete(*download) == DATA
     assert await site.collect() == 1
     await abandoned.aclose()
+    assert await site.collect() == 0
+
+
+async def test_small_range_keeps_its_block_while_it_is_being_fetched(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def overwrite_and_read(*arguments: Any, **keywords: Any) -> list[memoryview]:
+        await site.put()
+        site.clock.advance(3600)
+        assert await site.collect() == 1
+        return await read_member(*arguments, **keywords)
+
+    await site.put()
+    monkeypatch.setattr(read, "read_member", overwrite_and_read)
+    reader = await site.service.open(*KEY, wanted=RangeRequest(first=5, last=60_004), deadline=soon())
+    assert await complete(b"", reader.chunks()) == DATA[5:60_005]
     assert await site.collect() == 0
 
 
