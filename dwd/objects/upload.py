@@ -142,10 +142,10 @@ class Upload:
             check_space()
         except NoSpace as refusal:
             await self._context.meta.space_waiter.recheck(check_space, refusal, self.deadline)
-        if body.length is not None and body.length <= self._inline_bytes_max:
-            return await self._read_inline(body)
-        self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES
-        self._verified_md5 = get_verified_md5(body)
+        length, self._verified_md5 = body.length, get_verified_md5(body)
+        self._is_small = length is not None and length <= SMALL_UPLOAD_BYTES
+        if length is not None and length <= max(HASH_INLINE_BYTES_MAX, self._inline_bytes_max):
+            return await self._store_whole(body)
         chunker, errors = Chunker(), list[BaseException]()
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -164,12 +164,22 @@ class Upload:
             raise errors.pop()  # chained to its group, or in a variable, it would keep the request in a reference cycle
         return self.stored
 
-    async def _read_inline(self, body: Body) -> Stored:
-        """Reads a body that is small enough to be stored inline. No block writes are started."""
+    async def _store_whole(self, body: Body) -> Stored:
+        """Reads a small body whole, and stores it inline or as one block. Nothing overlaps, so it needs no task."""
         data = b"".join([chunk async for chunk in body.chunks()])
         self.deadline += self._context.clock.monotonic() - self._written_at
         await self._hash(data)
-        return Stored(size=len(data), etag=self._md5.hexdigest(), inline=data)
+        stored, self._single = self.stored, True
+        stored.size, stored.etag = len(data), (self._verified_md5 or self._md5.digest()).hex()
+        if len(data) <= self._inline_bytes_max:
+            stored.inline = data
+        elif data:
+            lease = await self._prepare_write(len(data))
+            try:
+                stored.blocks.append(await self._pack_and_write(data, 0))
+            finally:
+                lease.release()
+        return stored
 
     async def _store(self, body: Body, chunker: Chunker, tasks: asyncio.TaskGroup) -> None:
         async with aclosing(body.chunks()) as chunks:
@@ -240,12 +250,7 @@ class Upload:
     async def _write(self, block: Buffer, tasks: asyncio.TaskGroup) -> None:
         while len(self._writing) >= WRITES_AHEAD:
             await self._await_oldest_write()
-        if not self._position:
-            self._packer = self._packer_for()
-        writing, spare = self._context.budgets.writing, None
-        if self._is_small and writing.free < len(block):
-            spare = SMALL_WRITES.try_take(len(block))
-        lease = spare or await writing.take(len(block), deadline=self.deadline, line=self)
+        lease = await self._prepare_write(len(block))
         self._release_partial()
         self._written_at = self._context.clock.monotonic()
         if not self._writing:
@@ -256,6 +261,15 @@ class Upload:
         task.add_done_callback(lambda _: lease.release())
         self._writing.append(task)
         await self._hash(block)
+
+    async def _prepare_write(self, size: int) -> Lease:
+        """Chooses the packer before the first block, and reserves memory for writing a block. Raises Busy."""
+        if not self._position:
+            self._packer = self._packer_for()
+        writing, spare = self._context.budgets.writing, None
+        if self._is_small and writing.free < size:
+            spare = SMALL_WRITES.try_take(size)
+        return spare or await writing.take(size, deadline=self.deadline, line=self)
 
     async def _pack_and_write(self, block: Buffer, position: int) -> StoredBlock:
         packed = Packed(data=block, packing=0)

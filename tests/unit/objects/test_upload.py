@@ -29,7 +29,7 @@ from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
 from tests.support.fakes.waiting import until
-from tests.support.objects.bodies import ADMIN, Pieces, pattern
+from tests.support.objects.bodies import ADMIN, BytesBody, Pieces, pattern
 from tests.support.objects.faults import failing
 
 
@@ -256,6 +256,15 @@ async def test_every_place_is_given_back_when_uploads_end_and_fail(node: ObjectN
         with contextlib.suppress(InvalidArgument):
             await put(node, body)
     assert node.context.budgets.writing.used == 0
+
+
+async def test_small_upload_returns_its_memory_when_its_write_fails_or_ends(node: ObjectNode) -> None:
+    content, node.shelf.fail_at = pattern(INLINE_BYTES_MAX + 1), 1
+    with pytest.raises(Unavailable):
+        await put(node, BytesBody(content))
+    assert (await put(node, BytesBody(content))).etag == hashlib.md5(content, usedforsecurity=False).hexdigest()
+    writing = node.context.budgets.writing
+    assert (writing.peak, writing.used, await counts(node)) == (len(content), 0, (1, 1))
 
 
 async def test_written_block_is_let_go_when_the_next_one_is_waited_for(node: ObjectNode) -> None:
