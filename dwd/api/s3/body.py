@@ -183,7 +183,7 @@ class UploadBody:
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
         """Yields the decoded body in buffers, and raises if verification fails. Call it only once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
-            data = await self._read_small()
+            data = await (self._read_small_plain() if self._decoder is None else self._read_small_chunked())
             if data:
                 self.sample = bytes(data[:SAMPLE_BYTES])
                 yield data
@@ -217,7 +217,17 @@ class UploadBody:
                     return document
         raise InvalidArgument("s3.malformed_xml", "The XML you provided is too long.", max_size_allowed=bytes_max)
 
-    async def _read_small(self) -> Buffer:
+    async def _read_small_plain(self) -> Buffer:
+        data = b""
+        while piece := await self._source.read():
+            data += piece
+            if len(data) > self.bytes_max:
+                raise _too_long_error()
+        self._verifier.update(memoryview(data), [])
+        self._finish_verification()
+        return data
+
+    async def _read_small_chunked(self) -> Buffer:
         while await self._receive():
             if self._waiting.size > self.bytes_max:
                 raise _too_long_error()

@@ -50,6 +50,8 @@ class SocketBody:
             self._expects_continue = False
             if self._request.transport is not None:
                 self._request.transport.write(_CONTINUE)
+        if self._payload.at_eof():
+            return b""
         try:
             if self.ready:
                 data = await self._read_piece()
@@ -81,7 +83,7 @@ class SocketBody:
         data, _ = await self._payload.readchunk()
         if not data:
             return await self._payload.readany()
-        return data if len(data) >= UNJOINED_BYTES_MIN else data + self._payload.read_nowait()
+        return data if len(data) >= UNJOINED_BYTES_MIN or self._payload.at_eof() else data + self._payload.read_nowait()
 
     def _time_out(self) -> None:
         """Makes the pending read fail with TimeoutError.
