@@ -139,19 +139,23 @@ class Plan:
         self._get: Callable[[Any], tuple[Any, ...]] = (
             attrgetter(*names) if len(names) > 1 else _make_tuple_getter(names)
         )
-        self._to_wire = {field.name: field.to_wire for field in fields if field.to_wire is not None}
-        self._from_wire = tuple((field.name, field.from_wire) for field in fields if field.from_wire is not None)
-        self._optional = tuple(field.name for field in fields if field.optional)
+        self._to_wire = tuple((field.name, field.to_wire) for field in fields if field.to_wire is not None)
+        self._from_wire = tuple(
+            (field.name, field.from_wire) for field in fields if field.from_wire is not None and not field.optional
+        )
+        self._optional = tuple((field.name, field.from_wire) for field in fields if field.optional)
         self._empty: Any = None
 
     def to_wire(self, value: Any) -> dict[str, Any]:
-        """Returns the message's fields as a dict. Protobuf builds nested messages faster from dicts."""
-        converters = self._to_wire
-        return {
-            name: converters[name](item) if name in converters else item
-            for name, item in zip(self._names, self._get(value), strict=True)
-            if item is not None
-        }
+        """Returns the message's fields as a dict. Protobuf builds nested messages faster from dicts.
+
+        Protobuf leaves a field unset if its value is None.
+        """
+        fields = dict(zip(self._names, self._get(value), strict=True))
+        for name, convert in self._to_wire:
+            if (item := fields[name]) is not None:
+                fields[name] = convert(item)
+        return fields
 
     def from_wire_nested(self, message: Message) -> Any:
         """Decodes a nested message. Empty messages are common, so they all decode to one shared, immutable instance."""
@@ -163,12 +167,13 @@ class Plan:
 
     def from_wire(self, message: Message) -> Any:
         arguments = dict(zip(self._names, self._get(message), strict=True))
-        absent = [name for name in self._optional if not message.HasField(name)]
-        for name in absent:
-            arguments[name] = None
         for name, convert in self._from_wire:
-            if name not in absent:
-                arguments[name] = convert(arguments[name])
+            arguments[name] = convert(arguments[name])
+        for name, convert_present in self._optional:
+            if not message.HasField(name):
+                arguments[name] = None
+            elif convert_present is not None:
+                arguments[name] = convert_present(arguments[name])
         return self.kind(**arguments)
 
 
@@ -215,10 +220,12 @@ def _choose_converters(hint: Any) -> tuple[Convert | None, Convert | None]:
 
 
 def _make_enum_decoder(kind: type[IntEnum]) -> Convert:
+    members = {member.value: member for member in kind}
+
     def convert(value: int) -> IntEnum:
         try:
-            return kind(value)
-        except ValueError as error:
+            return members[value]
+        except KeyError as error:
             raise VersionRefused(
                 "meta.enum_unknown", f"{value} is not a {kind.__name__} value known to this daemon"
             ) from error
@@ -227,11 +234,11 @@ def _make_enum_decoder(kind: type[IntEnum]) -> Convert:
 
 
 def _make_list_encoder(convert: Convert | None) -> Convert | None:
-    return None if convert is None else lambda values: [convert(value) for value in values]
+    return None if convert is None else lambda values: list(map(convert, values))
 
 
 def _make_tuple_decoder(convert: Convert | None) -> Convert:
-    return tuple if convert is None else lambda values: tuple([convert(value) for value in values])
+    return tuple if convert is None else lambda values: tuple(map(convert, values))
 
 
 class _Union:
