@@ -117,7 +117,9 @@ class Proposer:
         command is resent there. That shard has inherited the sessions, so it does not apply the command twice.
         `seen_version` is a version that the group has already reported to the caller as being in use.
         """
-        require_version(command, max(self._known_to(group), seen_version), once=once is not None)
+        version = needed_version(command, once=once is not None)
+        if version > seen_version:
+            require_version(command, self._known_to(group), once=once is not None)
         trash = await self._prepare(group, command, deadline)
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._ensure_session(group, deadline)
@@ -127,7 +129,7 @@ class Proposer:
                     session=session.session,
                     sequence=sequence,
                     lowest=session.get_lowest_pending(),
-                    version=needed_version(command, once=once is not None),
+                    version=version,
                     command=command,
                     fence=fence,
                     once=once,

@@ -178,6 +178,11 @@ class Router:
 
     def _choose_target(self, group: GroupId, attempts: _Attempts) -> NodeId:
         """Returns the likeliest leader that has not just failed, or else the next live node in rotation."""
+        if self._local.holds(group):
+            self._watch_leader(group)
+            leader = self._host.leader_node(group)
+            if leader and leader not in attempts.tried:
+                return leader
         for guess in self._guess_leaders(group):
             if guess and guess not in attempts.tried:
                 return guess
@@ -187,9 +192,7 @@ class Router:
         return nodes[attempts.count % len(nodes)] if nodes else self._node
 
     def _guess_leaders(self, group: GroupId) -> Iterator[NodeId]:
-        if self._local.holds(group):
-            self._watch_leader(group)
-            yield self._host.leader_node(group)
+        """Yields the nodes to try if the local replica names no usable leader."""
         yield self._hints.get(group, NodeId(0))
         if group not in self._hints and (topology := self._view.topology_or_none()):
             resharding = topology.shard_map.resharding_of(group)

@@ -128,10 +128,20 @@ SINCE: Mapping[type[object], int] = {
 
 An entry must never change once it has been released.
 """
+_WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket, RevertKeys)
+"""The command types that `_find_version_of_fields` examines."""
 
 
 def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
+    if isinstance(command, _WITH_LATER_FIELDS) and (version := _find_version_of_fields(command)):
+        return version
+    since = SINCE.get(type(command), OLDEST)
+    return max(since, answers.VERSION) if once else since
+
+
+def _find_version_of_fields(command: object) -> int | None:
+    """Returns the version that the command needs if it uses a field that is newer than its type."""
     if isinstance(command, ChangeIam) and (command.user or any(edit.expected for edit in command.edits)):
         return DETAILS_VERSION
     if (type(command) is CopyInsideShard and command.trashed) or (type(command) is CreateBucket and command.created):
@@ -141,7 +151,7 @@ def needed_version(command: object, *, once: bool = False) -> int:
     key = command.key if isinstance(command, ChangeIam) else command
     if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
         return KEY_OPTIONS_VERSION
-    return max(SINCE.get(type(command), OLDEST), answers.VERSION if once else OLDEST)
+    return None
 
 
 def require_version(command: object, active: int, *, once: bool = False) -> None:

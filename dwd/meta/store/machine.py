@@ -40,7 +40,7 @@ from dwd.meta.store.online_copy import copy_database
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.store.state_hash import StateHasher
 from dwd.raft.core.configuration_codec import decode_configuration
-from dwd.raft.core.types import EMPTY_SNAPSHOT, Configuration, Entry, EntryKind, SnapshotMeta
+from dwd.raft.core.types import Configuration, Entry, EntryKind, SnapshotMeta
 from dwd.raft.ports import Scan, StateHash
 from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
@@ -119,8 +119,8 @@ class SqliteMachine:
         self.mirrors = Mirrors(directory, files, vfs, lambda: self._connection)
         self._damaged: DwError | None = None
         self._quarantined: str | None = None
-        self._at = EMPTY_SNAPSHOT
-        """The log position of the command being applied."""
+        self._applying: tuple[Entry, Configuration] | None = None
+        """The entry of the command being applied, and the group's members at its index."""
         self._opened: _Open | None = None
         with translate_db_errors("opening the database"):
             path = self._generations.live() or create_first_database(
@@ -179,6 +179,7 @@ class SqliteMachine:
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
         self._batch.clear()
+        self._applying = None
         self._notify_changes()
         return outcomes
 
@@ -334,6 +335,7 @@ class SqliteMachine:
 
     def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:
         index, configuration = self._position.index, self._position.configuration
+        engine = self._open.engine
         outcomes: list[Outcome | None] = []
         for entry in entries:
             if entry.index != index + 1:
@@ -341,8 +343,7 @@ class SqliteMachine:
             index = entry.index
             match entry.kind:
                 case EntryKind.COMMAND:
-                    self._at = _position_of(entry, configuration)
-                    outcomes.append(self._apply_command(entry))
+                    outcomes.append(self._apply_command(engine, entry, configuration))
                     if not len(outcomes) % SETTLED_ENTRIES:
                         self._hasher.settle()
                 case EntryKind.CONFIGURATION:
@@ -351,12 +352,13 @@ class SqliteMachine:
                 case EntryKind.NOOP:
                     outcomes.append(None)
         position = _position_of(entries[-1], configuration)
-        self._open.engine.flush()
+        engine.flush()
         database.write_position(self._connection, position)
         self._hasher.store(position)
         return position, outcomes
 
-    def _apply_command(self, entry: Entry) -> Outcome:
+    def _apply_command(self, engine: Engine, entry: Entry, configuration: Configuration) -> Outcome:
+        self._applying = (entry, configuration)
         try:
             envelope = decode_envelope(entry.payload)
         except Corrupt as error:
@@ -367,16 +369,16 @@ class SqliteMachine:
         at = At(
             index=entry.index,
             stamp=entry.stamp,
-            configuration=self._at.configuration,
+            configuration=configuration,
             origin=envelope.origin,
             trash=envelope.trash,
         )
-        return self._open.engine.apply(envelope, at)
+        return engine.apply(envelope, at)
 
     def _record_checkpoint(self, definition: int) -> None:
         """Records the state hash for comparison with other replicas, unless its format `definition` is unknown."""
-        if definition == DEFINITION:
-            self._hasher.record(self._at)
+        if definition == DEFINITION and self._applying is not None:
+            self._hasher.record(_position_of(*self._applying))
 
     def _roll_back(self) -> None:
         """Restores the database and memory to their state before the batch. SQLite may already have rolled back."""

@@ -6,7 +6,7 @@ Call all methods on the event loop. Deadlines are absolute `clock.monotonic()` t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
@@ -374,9 +374,9 @@ class Host(HostView):
         """Allows the local replica to be replaced at any time, because the group continues without it."""
         self._lifecycle.abandon_replica(group)
 
-    async def _propose(self, group: GroupId, body: ProposalBody, deadline: float) -> Applied:
+    def _propose(self, group: GroupId, body: ProposalBody, deadline: float) -> Awaitable[Applied]:
         replica = self._require_replica(group)
-        return await submit(replica, body, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
+        return submit(replica, body, deadline, engine=self._engine, persister=self._persister, clock=self._clock)
 
     def _require_replica(self, group: GroupId) -> Replica:
         """Returns the group's replica. Raises NotFound, or Unavailable if it is broken or stopping."""
