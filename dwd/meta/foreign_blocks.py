@@ -38,6 +38,8 @@ WAYS: dict[type[Any], str] = {
 
 def find_foreign_blocks(value: object) -> list[PlacedBlock]:
     """Returns the blocks in a query result that must be looked up in another shard."""
+    if isinstance(value, ObjectAnswer):  # every GET asks
+        return [placed for placed in value.blocks if placed.foreign]
     if isinstance(value, PlacedBlock):
         return [value] if value.foreign else []
     if isinstance(value, ImagesAnswer):  # a backup reads every row, and most have no foreign block

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from time import thread_time
 from typing import Any, TypeVar
 
@@ -27,7 +28,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
-from dwd.meta.store.database import SqliteTx, translate_db_errors
+from dwd.meta.store.database import SqliteTx
 from dwd.meta.store.machine import Live
 from dwd.meta.store.meter import Meter
 from dwd.raft.core.types import ZERO_INDEX
@@ -48,56 +49,76 @@ class GroupReader:
         self._live = live
         self._vfs = vfs
         self._opened: tuple[int, apsw.Connection, SqliteTx] | None = None
+        self._index = 0
+        """The log index of the current or last transaction."""
+        self._not_closed_at: int | None = None
+        """A log index at which the shard was not closed. Only a log entry can close it, so this is checked once."""
 
     def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
         """Runs the query and returns its result.
 
         Raises the query's own errors, Corrupt, or Unavailable if the database has not applied `index_min`.
         """
-        result: A = self.run_in_transaction(
-            lambda reader: _dispatch_query(self._group, reader, query), index_min=index_min
-        )
+        result: A = self.run_in_transaction(partial(self._dispatch_query, query), index_min=index_min)
         return result
 
     def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
         """Runs `work` in one read transaction. Retries if the read fails because the database file was replaced."""
         while True:
-            number = self._live().number
+            live = self._live()
             try:
-                return self._run_transaction(work, index_min)
+                return self._run_transaction(live, work, index_min)
             except (Corrupt, StorageFailed):
-                if self._live().number == number:
+                if self._live().number == live.number:
                     raise
                 self.close()
 
-    def _run_transaction(self, work: Callable[[Reader], A], index_min: LogIndex) -> A:
-        with translate_db_errors("reading"):
-            connection, tx = self._open()
-            connection.execute("BEGIN")
+    def close(self) -> None:
+        self._not_closed_at = None
+        if self._opened is not None:
+            self._opened[1].close()
+            self._opened = None
+
+    def _run_transaction(self, live: Live, work: Callable[[Reader], A], index_min: LogIndex) -> A:
+        try:
+            if self._opened is None or self._opened[0] != live.number:
+                self.close()
+                connection = database.connect_reader(live.path, vfs=self._vfs, guest=live.guest)
+                self._opened = (live.number, connection, SqliteTx(connection))
+            _, connection, tx = self._opened
             try:
-                row = tx.row("SELECT log_index FROM position")
+                row = next(connection.execute("BEGIN; SELECT log_index FROM position"), None)
                 if row is None:
                     raise Corrupt("meta.no_position", "the database has no recorded log position")
+                self._index = row[0]
                 if row[0] < index_min:
                     raise Unavailable("meta.behind", f"this replica is at index {row[0]}, but {index_min} is required")
                 return work(tx)
             finally:
                 if connection.in_transaction:
                     connection.execute("COMMIT")
+        except apsw.Error as error:
+            raise database.as_dw_error(error, "reading") from error
 
-    def close(self) -> None:
-        if self._opened is not None:
-            self._opened[1].close()
-            self._opened = None
+    def _dispatch_query(self, query: Query[Any], reader: Reader) -> Any:
+        if isinstance(query, _OF_EVERY_GROUP):
+            if group_kind(self._group) == "shard":
+                self._require_not_closed(reader)
+            return applied_table.run_query(reader, query)
+        if self._group == CONTROL_GROUP:
+            return control_read.run_query(reader, query)
+        if self._group == AUDIT_GROUP:
+            return trail_read.run_query(reader, query)
+        if not isinstance(query, GetShardStanding):
+            self._require_not_closed(reader)
+        return shard_answer.run_query(reader, query)
 
-    def _open(self) -> tuple[apsw.Connection, SqliteTx]:
-        live = self._live()
-        if self._opened is not None and self._opened[0] == live.number:
-            return self._opened[1], self._opened[2]
-        self.close()
-        connection = database.connect_reader(live.path, vfs=self._vfs, guest=live.guest)
-        self._opened = (live.number, connection, SqliteTx(connection))
-        return connection, self._opened[2]
+    def _require_not_closed(self, reader: Reader) -> None:
+        """Raises WrongShard if a split or merge has closed the shard."""
+        if self._not_closed_at != self._index:
+            if bounds.is_closed(reader):
+                raise bounds.make_closed_error()
+            self._not_closed_at = self._index
 
 
 class Readers:
@@ -149,17 +170,3 @@ class Readers:
             reader.close()
         else:
             self._idle.append(reader)
-
-
-def _dispatch_query(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
-    if isinstance(query, _OF_EVERY_GROUP):
-        if group_kind(group) == "shard" and bounds.is_closed(reader):
-            raise bounds.make_closed_error()
-        return applied_table.run_query(reader, query)
-    if group == CONTROL_GROUP:
-        return control_read.run_query(reader, query)
-    if group == AUDIT_GROUP:
-        return trail_read.run_query(reader, query)
-    if not isinstance(query, GetShardStanding) and bounds.is_closed(reader):
-        raise bounds.make_closed_error()
-    return shard_answer.run_query(reader, query)

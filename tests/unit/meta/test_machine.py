@@ -386,7 +386,7 @@ class CrashingFiles(OsFiles):
 
 def test_answer_comes_from_the_new_generation_when_the_old_one_vanishes_meanwhile(shard: Group, tmp_path: Path) -> None:
     shard.send(put("k"))
-    looks = iter([Live(path=tmp_path / "swept" / "state.db", number=1)] * 2)
+    looks = iter([Live(path=tmp_path / "swept" / "state.db", number=1)])
     reader = GroupReader(SHARD, lambda: next(looks, Live(path=shard.machine.live.path, number=2)), vfs="")
     assert reader.answer(HeadObject(bucket="b", key="k"), index_min=LogIndex(1)).object is not None
     reader.close()
