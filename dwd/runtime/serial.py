@@ -20,7 +20,7 @@ from typing import Any, Protocol, TypeVar
 import structlog
 
 from dwd.base.errors import Unavailable
-from dwd.runtime.threads import start_thread_pool
+from dwd.runtime.threads import Workers
 
 PIECES_A_TURN = 8
 """The number of tasks that a lane runs before yielding its thread."""
@@ -68,7 +68,7 @@ class ThreadLanes:
     """Implements `Lanes` with a bounded thread pool. Create it on the event loop that it serves."""
 
     def __init__(self, *, threads: int, name: str) -> None:
-        self._pool = start_thread_pool(threads, name)
+        self._pool = Workers(threads, name)
         self._loop = asyncio.get_running_loop()
 
     def lane(self, name: str) -> ThreadLane:
@@ -76,14 +76,16 @@ class ThreadLanes:
         return ThreadLane(self._pool, self._loop, name)
 
     async def run(self, work: Callable[[], T]) -> T:
-        return await self._loop.run_in_executor(self._pool, work)
+        future: asyncio.Future[T] = self._loop.create_future()
+        self._pool.submit(lambda: None if future.cancelled() else _run_task(self._loop, work, future))
+        return await future
 
     async def close(self) -> None:
-        await asyncio.to_thread(self._pool.shutdown, wait=True)
+        await asyncio.to_thread(self._pool.shutdown)
 
 
 class ThreadLane:
-    def __init__(self, pool: ThreadPoolExecutor, loop: asyncio.AbstractEventLoop, name: str) -> None:
+    def __init__(self, pool: Workers | ThreadPoolExecutor, loop: asyncio.AbstractEventLoop, name: str) -> None:
         self._pool = pool
         self._loop = loop
         self._name = name
@@ -128,24 +130,25 @@ class ThreadLane:
                         self._running = False
                         return
                     work, future = self._queue.popleft()
-                self._run_task(work, future)
+                _run_task(self._loop, work, future)
             with suppress(RuntimeError):
                 self._pool.submit(self._run_task_batch)
                 return
-
-    def _run_task(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
-        result, failure = None, None
-        try:
-            result = work()
-        except BaseException as error:  # noqa: BLE001 - it belongs to whoever holds the future
-            failure = error
-        with suppress(RuntimeError):  # the loop is closed: nobody waits
-            self._loop.call_soon_threadsafe(_resolve_future, future, result, failure)
 
     def _log_close_failure(self, last: asyncio.Future[Any]) -> None:
         error = None if last.cancelled() else last.exception()
         if error is not None:
             _log.warning("the final task of a work queue failed", lane=self._name, error=repr(error))
+
+
+def _run_task(loop: asyncio.AbstractEventLoop, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
+    result, failure = None, None
+    try:
+        result = work()
+    except BaseException as error:  # noqa: BLE001 - it belongs to whoever holds the future
+        failure = error
+    with suppress(RuntimeError):  # the loop is closed: nobody waits
+        loop.call_soon_threadsafe(_resolve_future, future, result, failure)
 
 
 def _resolve_future(future: asyncio.Future[Any], result: Any, failure: BaseException | None) -> None:

@@ -9,9 +9,12 @@ from __future__ import annotations
 import errno
 import os
 import threading
+import weakref
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
+from queue import SimpleQueue
 from typing import TYPE_CHECKING
 
 from dwd.runtime.system_errors import build_shortage_error
@@ -30,6 +33,54 @@ def start_thread_pool(threads: int, name: str) -> ThreadPoolExecutor:
         raise build_shortage_error(errno.EAGAIN, f"starting the threads of {name}") from error
     _ = barrier.wait()
     return pool
+
+
+class Workers:
+    """A thread pool for functions that report their own outcome, and so must not raise.
+
+    It is several times cheaper to use than a ThreadPoolExecutor, which makes a future for each function. The
+    interpreter does not wait for its threads at exit, so call `shutdown`.
+    """
+
+    def __init__(self, threads: int, name: str) -> None:
+        """Starts the threads. Raises Busy if the system cannot start that many."""
+        self._queue: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        self._lock = threading.Lock()
+        self._is_shut_down = False
+        self._threads = [
+            threading.Thread(target=_run_queued, args=(self._queue,), name=f"{name}_{number}", daemon=True)
+            for number in range(threads)
+        ]
+        self._stop_threads = weakref.finalize(self, self._queue.put, None)
+        try:
+            for thread in self._threads:
+                thread.start()
+        except RuntimeError as error:
+            self._stop_threads()
+            raise build_shortage_error(errno.EAGAIN, f"starting the threads of {name}") from error
+
+    def submit(self, work: Callable[[], None], /) -> None:
+        """Queues `work` from any thread. Raises RuntimeError after `shutdown`, as an executor does."""
+        with self._lock:
+            if self._is_shut_down:
+                raise RuntimeError("the worker threads have shut down")
+            self._queue.put(work)
+
+    def shutdown(self) -> None:
+        """Rejects further work, and blocks until all queued work has run."""
+        with self._lock:
+            self._is_shut_down = True
+        self._stop_threads()
+        for thread in self._threads:
+            thread.join()
+
+
+def _run_queued(queue: SimpleQueue[Callable[[], None] | None]) -> None:
+    """Runs queued functions until it gets None, which it passes on to the pool's next thread."""
+    while (work := queue.get()) is not None:
+        work()
+        del work  # an idle thread must not keep its pool or a batch alive
+    queue.put(None)
 
 
 def deprioritize_other_threads() -> None:

@@ -114,3 +114,31 @@ async def test_everything_submitted_has_run_when_the_lanes_are_closed() -> None:
 
 async def test_work_of_no_lane_comes_back_when_it_is_done(lanes: ThreadLanes) -> None:
     assert await lanes.run(lambda: 3) == 3
+
+
+async def test_work_of_no_lane_is_skipped_when_its_caller_gave_up_before_it_began() -> None:
+    lanes, gate, ran = ThreadLanes(threads=1, name="test"), threading.Event(), threading.Event()
+    held = lanes.lane("one").submit(blocked(gate))
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(lanes.run(ran.set), 0.01)
+    gate.set()
+    await lanes.close()
+    assert await held
+    assert not ran.is_set()
+
+
+async def test_closed_lanes_refuse_work_instead_of_leaving_it_queued() -> None:
+    lanes = ThreadLanes(threads=3, name="test")
+    await lanes.close()
+    with pytest.raises(RuntimeError):
+        await asyncio.wait_for(lanes.run(lambda: 3), PATIENCE_SECONDS)
+
+
+async def test_threads_end_when_their_lanes_are_dropped_without_closing() -> None:
+    lanes = ThreadLanes(threads=3, name="dropped")
+    threads = [thread for thread in threading.enumerate() if thread.name.startswith("dropped")]
+    await lanes.lane("one").submit(lambda: None)
+    del lanes
+    for thread in threads:
+        thread.join(PATIENCE_SECONDS)
+    assert [thread.is_alive() for thread in threads] == [False] * 3
