@@ -76,7 +76,7 @@ class Checkpointer:
     def commit(self) -> None:
         """Allocates the space for the open transaction's checkpoint, and commits. Call it inside `release_if_full`."""
         if (pages := self._connection.pragma("page_count")) > self._committed_pages:
-            self._extend_database()
+            self._extend_database(pages)
         self._connection.execute("COMMIT")
         self._committed_pages = pages
 
@@ -120,12 +120,12 @@ class Checkpointer:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
 
-    def _extend_database(self) -> None:
+    def _extend_database(self, pages: int) -> None:
         self._size_before_growth = _measure_file(self._database)
         # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
         self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
         try:
-            self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [size(self._connection)]))
+            self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [pages * PAGE_BYTES]))
         except apsw.IOError as error:  # a size hint reports even a full disk this way
             self._control_file(apsw.SQLITE_FCNTL_LAST_ERRNO, last_errno := array("i", [0]))
             if last_errno[0] in {errno.EIO, errno.EROFS}:

@@ -320,5 +320,12 @@ def write_position(connection: apsw.Connection, position: SnapshotMeta) -> None:
     )
 
 
+def advance_position(connection: apsw.Connection, position: SnapshotMeta) -> None:
+    """Stores a log position whose configuration is the stored one."""
+    connection.execute(
+        "UPDATE position SET log_index = ?, term = ?, stamp = ?", (position.index, position.term, position.stamp)
+    )
+
+
 def _read_integer(connection: apsw.Connection, sql: LiteralString) -> int:
     return int(next(connection.execute(sql))[0])

@@ -157,12 +157,13 @@ class SqliteMachine:
         began = thread_time()
         self._batch.clear()
         try:
-            self._open.checkpointer.limit_wal()
-            with self._open.checkpointer.release_if_full(self._require_undamaged), translate_db_errors("applying"):
+            checkpointer = self._open.checkpointer
+            checkpointer.limit_wal()
+            with checkpointer.release_if_full(self._require_undamaged), translate_db_errors("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
                 try:
                     position, outcomes = self._apply_all(entries)
-                    self._open.checkpointer.commit()
+                    checkpointer.commit()
                 except BaseException:
                     self._roll_back()
                     raise
@@ -353,7 +354,10 @@ class SqliteMachine:
                     outcomes.append(None)
         position = _position_of(entries[-1], configuration)
         engine.flush()
-        database.write_position(self._connection, position)
+        if configuration is self._position.configuration:
+            database.advance_position(self._connection, position)
+        else:
+            database.write_position(self._connection, position)
         self._hasher.store(position)
         return position, outcomes
 

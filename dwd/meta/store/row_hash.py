@@ -41,8 +41,10 @@ GOLDEN_BYTES = bytes.fromhex(
 
 def rows_hash(rows: Iterable[Row]) -> int:
     """Returns the sum of the rows' hashes, without the modulus. Rows are tuples of None, int, str and bytes."""
-    from_bytes, sha256, dumps = int.from_bytes, hashlib.sha256, marshal.dumps
-    return sum([from_bytes(sha256(dumps(row, 2)).digest(), "little") for row in rows])
+    total = 0
+    for row in rows:
+        total += int.from_bytes(hashlib.sha256(marshal.dumps(row, 2)).digest(), "little")
+    return total
 
 
 if marshal.dumps(GOLDEN_ROW, 2) != GOLDEN_BYTES:

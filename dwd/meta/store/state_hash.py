@@ -30,7 +30,7 @@ from dwd.meta.core.tx import Row
 from dwd.meta.store import database
 from dwd.meta.store.row_hash import DEFINITION, MODULUS, SUM_BYTES, rows_hash
 from dwd.raft.core.configuration_codec import encode_configuration
-from dwd.raft.core.types import SnapshotMeta
+from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.raft.ports import Scan, StateHash
 
 CHECKPOINTS_KEPT = 16
@@ -77,6 +77,8 @@ class StateHasher:
         self._schema: dict[str, str] = {}
         self._sums: dict[str, int] = {}
         self._encoded: dict[str, bytes] = {}
+        self._configuration = (EMPTY_CONFIGURATION, encode_configuration(EMPTY_CONFIGURATION))
+        """The configuration in the last digest, and its encoding."""
         self._removed_rows: defaultdict[str, list[Row]] = defaultdict(list)
         self._added_rows: defaultdict[str, list[Row]] = defaultdict(list)
         self._scan: _Progress | None = None
@@ -174,8 +176,10 @@ class StateHasher:
 
     def _compute_digest(self, position: SnapshotMeta, sums: bytes) -> bytes:
         """Returns the digest of the group, its version, its log position and all table sums."""
+        if position.configuration is not self._configuration[0]:
+            self._configuration = (position.configuration, encode_configuration(position.configuration))
         digest = hashlib.sha256(_HEAD.pack(self._group, self._version, position.index, position.term, position.stamp))
-        digest.update(encode_configuration(position.configuration))
+        digest.update(self._configuration[1])
         digest.update(sums)
         return digest.digest()
 
@@ -203,7 +207,7 @@ class StateHasher:
         if len(self._encoded) < len(self._sums):
             for name in self._sums.keys() - self._encoded.keys():
                 self._encoded[name] = _encode(name, self._sums[name])
-        return b"".join([self._encoded[name] for name in sorted(self._encoded)])
+        return b"".join(map(self._encoded.__getitem__, sorted(self._encoded)))
 
     # -- the scan -----------------------------------------------------------------------------------------------
 
