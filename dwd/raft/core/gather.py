@@ -122,7 +122,8 @@ def record_persisted(state: State, write: WriteId) -> None:
         state.log.stable = LogIndex(max(state.log.stable, pending.last))
         held += pending.held
         state.feed = state.feed or state.has_given_up_vote  # it sends only what is durable
-    _release_held_votes(state, held)
+    if held:
+        _release_held_votes(state, held)
     advance_commit(state)
 
 

@@ -36,7 +36,7 @@ def mark_delayed_voters(state: State) -> None:
     No peer is delayed if one of the up-to-date voters would not campaign. If the leader died, that voter would refuse
     its vote to the delayed voters, whose logs are shorter.
     """
-    if not state.options.thrifty_appends or state.commit <= state.raced_after:
+    if not (state.progress and state.options.thrifty_appends) or state.commit <= state.raced_after:
         return
     leader = state.configuration.find(state.replica)
     if leader is None:

@@ -134,7 +134,7 @@ class Persister:
     def _has_room(self) -> bool:
         if self._refused or len(self._in_flight) >= self._in_flight_max:
             return False
-        return sum(batch.bytes for batch in self._in_flight) < IN_FLIGHT_BYTES_MAX
+        return not self._in_flight or sum(batch.bytes for batch in self._in_flight) < IN_FLIGHT_BYTES_MAX
 
     def _write(self, batch: _Batch) -> None:
         """Starts writing a batch at once, so that the disk works while the engine encodes outgoing messages."""

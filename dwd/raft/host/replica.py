@@ -362,13 +362,15 @@ class Replica:
                 self._forget_absent_non_members(configuration)
                 self.joint_waits.applied(configuration)
         self.proposals.applied(entries, results)
+        had_reads = self.reads.is_awaiting_apply()
         self.reads.applied(self.applier.applied)
         try:
             self.core.applied(entries[-1].index)
         except (InvariantViolation, Corrupt) as error:
             self._context.fail(self.group, error)
         else:
-            self._context.stir(self.group)
+            if had_reads or self.has_pending_work():  # an idle node's engine must see that the reads have ended
+                self._context.stir(self.group)
 
     def get_compacted_index(self) -> LogIndex:
         """Returns the index up to which the log has been compacted."""
