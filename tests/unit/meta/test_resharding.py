@@ -236,9 +236,12 @@ def test_copy_moves_the_bytes_when_the_shard_is_split_under_it(run: Any) -> None
 def test_closed_shard_answers_nothing(run: Any) -> None:
     async def story(store: Store) -> None:
         await store.put(LEFT)
+        head = queries.HeadObject(bucket=BUCKET, key=LEFT)
+        assert (await store.meta.read_group(GroupId(1), head, deadline=1e9)).object is not None
         store.split()
-        with pytest.raises(WrongShard):
-            await store.meta.read_group(GroupId(1), queries.HeadObject(bucket=BUCKET, key=LEFT), deadline=1e9)
+        for _ in range(2):
+            with pytest.raises(WrongShard):
+                await store.meta.read_group(GroupId(1), head, deadline=1e9)
         with pytest.raises(WrongShard):
             await store.meta.shard(
                 GroupId(1), DeleteObject(bucket=BUCKET, key=LEFT, bucket_epoch=1 << 40), deadline=1e9
