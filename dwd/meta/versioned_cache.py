@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Generic, TypeVar
 
 A = TypeVar("A")
+K = TypeVar("K", bound=Hashable)
 
 CACHED_MAX = 10_000
 """The most entries in each cache. A full cache is cleared."""
@@ -26,3 +27,37 @@ class VersionedCache(Generic[A]):
             return self._known[name]
         value = self._known[name] = find()
         return value
+
+
+class PreparedCache(dict[K, A]):
+    """A bounded cache that computes a missing value on lookup. `ControlView.prepare` creates and invalidates it.
+
+    It is told of changes instead of comparing versions, so a hit is a plain dictionary lookup. Errors are not cached.
+
+    Invariant: a value is kept only if no change overlapped its computation. Changes arrive on another thread.
+    """
+
+    def __init__(self, compute: Callable[[K], A]) -> None:
+        super().__init__()
+        self._compute = compute
+        self._version = 0
+        self._is_changing = False
+
+    def __missing__(self, key: K) -> A:
+        version = self._version
+        value = self._compute(key)
+        if len(self) >= CACHED_MAX:
+            self.clear()
+        self[key] = value  # stored before the check, so that a change that begins after the check clears it
+        if self._is_changing or self._version != version:
+            self.pop(key, None)
+        return value
+
+    def begin_change(self) -> None:
+        """Drops all values, and keeps no new ones until `end_change`, because their sources may still be outdated."""
+        self._is_changing = True
+        self.clear()
+
+    def end_change(self) -> None:
+        self._version += 1
+        self._is_changing = False

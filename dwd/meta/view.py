@@ -6,10 +6,11 @@ Hazard: a disconnected node never learns of revoked keys, so authentication must
 from __future__ import annotations
 
 import asyncio
+import threading
 from bisect import bisect_right
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import DwError, Unavailable
@@ -18,6 +19,7 @@ from dwd.base.formats.classification import CLASSIFICATION, Classification, deco
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
+from dwd.base.settings.declaration import Setting
 from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, remotes
 from dwd.meta.core.control.commands import Holder, Quota
@@ -49,9 +51,10 @@ from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.tx import Reader
 from dwd.meta.store.databases import Readable
-from dwd.meta.versioned_cache import VersionedCache
+from dwd.meta.versioned_cache import PreparedCache, VersionedCache
 
 A = TypeVar("A")
+K = TypeVar("K", bound=Hashable)
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
 """The parts of the control group that `watch` covers by default. Jobs are omitted because they change every second."""
@@ -67,22 +70,25 @@ class ControlView:
         self._databases = databases
         self._loop = asyncio.get_running_loop()
         self._versions = dict.fromkeys(Part, 0)
-        self._topology: tuple[int, Topology] | None = None
-        self._jobs: tuple[int, tuple[JobRow, ...]] | None = None
+        self._prepared: list[tuple[frozenset[Part], PreparedCache[Any, Any]]] = []
+        self._prepared_lock = threading.Lock()
         self._starts: tuple[Topology, list[bytes]] | None = None
+        self._topology = self._prepare_whole(Part.TOPOLOGY, read.topology)
+        self._jobs = self._prepare_whole(Part.JOBS, read.live_jobs)
+        self._federation = self._prepare_whole(Part.REGIONS, _read_federation)
+        self._buckets = self._prepare_rows(Part.BUCKETS, read.bucket)
+        self._documents = self._prepare_rows(Part.BUCKETS, _read_documents)
+        self._classifications = self.prepare({Part.BUCKETS}, self._decode_classification)
+        self._bucket_settings: PreparedCache[str, dict[str, Any]] = self.prepare({Part.TOPOLOGY}, lambda _: {})
         self._operators: tuple[int, OperatorsAnswer] | None = None
         self._remotes: tuple[int, dict[str, RemoteRow]] | None = None
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
-        self._federation: tuple[int, Federation | None] | None = None
         self._outlook = VersionedCache[bytes]()
         self._record_kinds = VersionedCache[bool]()
         self._records = VersionedCache[tuple[RecordRow, ...]]()
         self._single_records = VersionedCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
-        self._buckets = VersionedCache[BucketRow | None]()
         self._holders = VersionedCache[tuple[str, ...]]()
-        self._documents = VersionedCache[Mapping[str, bytes]]()
-        self._classifications = VersionedCache[Classification]()
         self._quotas = VersionedCache[Quota]()
         self._federal_quotas = VersionedCache[Quota]()
         self._users = VersionedCache[UserRow | None]()
@@ -97,10 +103,7 @@ class ControlView:
 
     def topology(self) -> Topology:
         """Returns the topology. The same cached object is returned until the topology changes."""
-        version = self._versions[Part.TOPOLOGY]
-        if self._topology is None or self._topology[0] != version:
-            self._topology = (version, self._read(read.topology))
-        return self._topology[1]
+        return self._topology[None]
 
     def topology_or_none(self) -> Topology | None:
         """Returns the topology, or None while this node has no copy of the control group."""
@@ -114,17 +117,18 @@ class ControlView:
         return self._read(lambda reader: (read.topology(reader).settings, history(reader, GetSettingsHistory())))
 
     def bucket(self, name: str) -> BucketRow | None:
-        return self._buckets.get(
-            name, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: read.bucket(reader, name))
-        )
+        return self._buckets[name]
+
+    def bucket_setting(self, setting: Setting[A], bucket: str) -> A:
+        """Returns a setting's effective value for the bucket, cached until any setting changes."""
+        values: dict[str, A] = self._bucket_settings[bucket]
+        if setting.name not in values:
+            values[setting.name] = setting.effective_value(self.topology(), bucket=bucket)
+        return values[setting.name]
 
     def documents(self, bucket: str) -> Mapping[str, bytes]:
         """Returns the bucket's configuration documents by kind, cached until any bucket changes."""
-
-        def load(reader: Reader) -> Mapping[str, bytes]:
-            return {row.kind: row.document for row in documents.documents(reader, bucket).documents}
-
-        return self._documents.get(bucket, self._versions[Part.BUCKETS], lambda: self._read(load))
+        return self._documents[bucket]
 
     def has_owned(self, user: str, bucket: BucketRow) -> bool:
         """Returns whether the user owns the bucket, or did until an admin changed its owner."""
@@ -136,21 +140,11 @@ class ControlView:
 
     def classification(self, bucket: str) -> Classification:
         """Returns the data classes of the bucket's objects. Raises Corrupt."""
-        return self._classifications.get(
-            bucket,
-            self._versions[Part.BUCKETS],
-            lambda: decode_classification(self.documents(bucket).get(CLASSIFICATION, b"")),
-        )
+        return self._classifications[bucket]
 
     def federation(self) -> Federation | None:
         """Returns the federation that this region belongs to, or None. It is cached until its config changes."""
-        version = self._versions[Part.REGIONS]
-        if self._federation is None or self._federation[0] != version:
-            self._federation = (
-                version,
-                federation_config.decode_federation(self._read(federation_config.read_config_row)),
-            )
-        return self._federation[1]
+        return self._federation[None]
 
     def region_reports(self) -> bytes:
         """Returns the regions' encoded health reports for `dwd.regions.failover`, cached until they change."""
@@ -379,11 +373,10 @@ class ControlView:
 
     def group_of(self, bucket: str, key: str) -> GroupId:
         """Returns the shard that owns (bucket, key). Raises Unavailable as `shard_ranges` does."""
-        ranges = self.shard_ranges()
         topology = self.topology()
         if self._starts is None or self._starts[0] is not topology:
-            self._starts = (topology, [r.start for r in ranges])
-        return ranges[bisect_right(self._starts[1], shard_key(bucket, key)) - 1].group
+            self._starts = (topology, [r.start for r in _require_ranges(topology)])
+        return topology.shard_map.ranges[bisect_right(self._starts[1], shard_key(bucket, key)) - 1].group
 
     def shard_ranges(self) -> tuple[ShardRange, ...]:
         """Returns each shard's key range.
@@ -391,17 +384,11 @@ class ControlView:
         Raises Unavailable if this replica has not yet applied the cluster's initialization. That can happen just after
         a restart.
         """
-        ranges = self.topology().shard_map.ranges
-        if not ranges:
-            raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
-        return ranges
+        return _require_ranges(self.topology())
 
     def live_jobs(self) -> tuple[JobRow, ...]:
         """Returns the unfinished jobs, oldest first. The same cached object is returned until a job changes."""
-        version = self._versions[Part.JOBS]
-        if self._jobs is None or self._jobs[0] != version:
-            self._jobs = (version, self._read(read.live_jobs))
-        return self._jobs[1]
+        return self._jobs[None]
 
     def job(self, job: JobId) -> JobRow | None:
         return self._read(lambda reader: read.job(reader, job)).job
@@ -409,6 +396,17 @@ class ControlView:
     def revision(self, parts: Iterable[Part]) -> int:
         """Returns a number that rises whenever one of these parts changes in this copy."""
         return sum(map(self._versions.__getitem__, parts))
+
+    def prepare(self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
+        """Returns a mapping that calls `compute` once for each key, and again only after one of `parts` has changed.
+
+        `parts` must cover everything that `compute` reads. Unlike a watcher, the mapping is current as soon as the
+        change is applied. The view keeps it forever, so create it once.
+        """
+        cache = PreparedCache(compute)
+        with self._prepared_lock:
+            self._prepared.append((frozenset(parts), cache))
+        return cache
 
     def watch(self, callback: Callable[[], None], parts: frozenset[Part] = WATCHED) -> Callable[[], None]:
         """Calls `callback` on the event loop after any of `parts` changes. Returns a function that unsubscribes.
@@ -424,13 +422,31 @@ class ControlView:
 
         return stop
 
+    def _prepare_whole(self, part: Part, load: Callable[[Reader], A]) -> PreparedCache[None, A]:
+        return self.prepare({part}, lambda _: self._read(load))
+
+    def _prepare_rows(self, part: Part, load: Callable[[Reader, str], A]) -> PreparedCache[str, A]:
+        return self.prepare({part}, lambda name: self._read(lambda reader: load(reader, name)))
+
+    def _decode_classification(self, bucket: str) -> Classification:
+        return decode_classification(self.documents(bucket).get(CLASSIFICATION, b""))
+
     def _read(self, work: Callable[[Reader], A]) -> A:
         return self._databases.readers(CONTROL_GROUP).run_in_transaction(work)
 
     def _on_commit(self, parts: frozenset[Part]) -> None:
-        """Invalidates the caches and schedules the watchers. Runs on the group's thread after a commit."""
-        for part in parts:
-            self._versions[part] += 1
+        """Invalidates the caches and schedules the watchers. Runs on the group's thread after a commit.
+
+        Caches are filled from each other, so all of them are emptied before any may keep a value again.
+        """
+        with self._prepared_lock:
+            outdated = [cache for sources, cache in self._prepared if sources & parts]
+            for cache in outdated:
+                cache.begin_change()
+            for part in parts:
+                self._versions[part] += 1
+            for cache in outdated:
+                cache.end_change()
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._schedule_notification, parts)
 
@@ -445,3 +461,17 @@ class ControlView:
         for parts, callback in list(self._watchers.values()):
             if parts & changed:
                 callback()
+
+
+def _read_federation(reader: Reader) -> Federation | None:
+    return federation_config.decode_federation(federation_config.read_config_row(reader))
+
+
+def _read_documents(reader: Reader, bucket: str) -> Mapping[str, bytes]:
+    return {row.kind: row.document for row in documents.documents(reader, bucket).documents}
+
+
+def _require_ranges(topology: Topology) -> tuple[ShardRange, ...]:
+    if not topology.shard_map.ranges:
+        raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
+    return topology.shard_map.ranges

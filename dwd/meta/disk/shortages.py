@@ -19,6 +19,7 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
 from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
+from dwd.meta.versioned_cache import PreparedCache
 from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
@@ -65,25 +66,14 @@ class DiskShortages:
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
-        self._revision = -1
-        self._by_node: dict[NodeId, DiskShortage] = {}
+        self._by_node: PreparedCache[None, dict[NodeId, DiskShortage]] = view.prepare(_PARTS, lambda _: self._load())
 
     def by_node(self) -> dict[NodeId, DiskShortage]:
         """Returns the shortages of the nodes that are up and run a release that reports them."""
-        if (revision := self._view.revision(_PARTS)) != self._revision:
-            try:
-                bodies = {row.path: row.body for row in self._view.records(f"{KIND}/")}
-                self._by_node = {
-                    row.node: from_json(DiskShortage, body)
-                    for row in (self._view.topology().nodes if bodies else ())
-                    if row.liveness is Liveness.UP
-                    and row.version_newest >= REPORTING_VERSION
-                    and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
-                }
-            except Unavailable:  # this node has no copy yet
-                return {}
-            self._revision = revision
-        return self._by_node
+        try:
+            return self._by_node[None]
+        except Unavailable:  # this node has no copy yet
+            return {}
 
     def find_nodes_with_space(self) -> set[NodeId]:
         """Returns the nodes that are up and have not reported a full disk."""
@@ -104,6 +94,16 @@ class DiskShortages:
         """Raises NoSpace if the key's shard is full, so that no body is written in vain."""
         if self.by_node():
             self._require_space(self._view.group_of(bucket, key))
+
+    def _load(self) -> dict[NodeId, DiskShortage]:
+        bodies = {row.path: row.body for row in self._view.records(f"{KIND}/")}
+        return {
+            row.node: from_json(DiskShortage, body)
+            for row in (self._view.topology().nodes if bodies else ())
+            if row.liveness is Liveness.UP
+            and row.version_newest >= REPORTING_VERSION
+            and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
+        }
 
     def _require_space(self, group: GroupId) -> None:
         for node, shortage in self.by_node().items():

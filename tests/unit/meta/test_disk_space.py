@@ -24,6 +24,7 @@ from dwd.meta.disk.shortages import KIND, DiskShortage, DiskShortages
 from dwd.meta.store import database
 from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
+from dwd.meta.versioned_cache import PreparedCache
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
 from tests.support.fakes.meta_group import SHARD, Group
@@ -163,4 +164,5 @@ def test_shortage_is_ignored_when_its_node_was_rolled_back() -> None:
     nodes = (node_row(1, version_newest=19), node_row(2))
     records = [Mock(path=f"{KIND}/{hex_id(row.node)}", body=to_json(DiskShortage(is_full=True))) for row in nodes]
     view = Mock(records=lambda _: records, topology=lambda: topology(*nodes))
+    view.prepare = lambda _parts, compute: PreparedCache(compute)
     assert list(DiskShortages(view).by_node()) == [2]

@@ -6,7 +6,7 @@ the data class `pci`. Some writes are also sampled for the detectors of sensitiv
 Invariants:
 * reading a body with a forbidden card number raises an error before the body ends, so the object is never stored;
 * the detectors neither delay nor refuse a write;
-* a write to a bucket without any of these rules costs only two lookups in memory.
+* a write to a bucket without any of these rules costs only one lookup in memory.
 """
 
 from __future__ import annotations
@@ -32,7 +32,8 @@ from dwd.features.compliance.classification.core.detectors import SAMPLE_BYTES, 
 from dwd.features.compliance.classification.proposals import Proposals, proposal_for
 from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT
 from dwd.meta.client import MetaClient
-from dwd.meta.versioned_cache import CACHED_MAX
+from dwd.meta.core.control.state import Part
+from dwd.meta.versioned_cache import PreparedCache
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, ObjectHeaders
 from dwd.runtime.files import Buffer
@@ -90,13 +91,14 @@ class WriteScreen:
     def __init__(self, *, meta: MetaClient, threads: Executor, tasks: Tasks, clock: Clock, rng: Rng) -> None:
         self._view, self._threads, self._tasks, self._clock, self._rng = meta.view, threads, tasks, clock, rng
         self._proposals = Proposals(meta, clock)
-        self._stored: Stored | None = None
-        self._known: dict[str, WriteRules] = {}
+        self._rules: PreparedCache[str, WriteRules] = meta.view.prepare(
+            {Part.TOPOLOGY}, lambda bucket: write_rules_of(meta.view.topology(), bucket)
+        )
         self._samples: set[asyncio.Task[None]] = set()
 
     def admit(self, bucket: str, key: str, headers: ObjectHeaders) -> bool:
         """Checks a write's class, key and headers. Returns whether its body must be scanned for card numbers."""
-        rules = self._rules_of(bucket)
+        rules = self._rules[bucket]
         if rules is _NONE:
             return False
         require_class(rules, bucket, self._classes(bucket, key, headers))
@@ -104,11 +106,11 @@ class WriteScreen:
 
     def admit_tags(self, bucket: str, key: str, headers: ObjectHeaders) -> None:
         """Rejects tags that contain a card number, if the rules forbid card numbers for this object."""
-        self._check_texts(self._rules_of(bucket), bucket, key, ObjectHeaders(tags=headers.tags), ())
+        self._check_texts(self._rules[bucket], bucket, key, ObjectHeaders(tags=headers.tags), ())
 
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
         """Validates a write, and wraps its body for card number scanning and sampling where the rules require it."""
-        rules = self._rules_of(bucket)
+        rules = self._rules[bucket]
         if rules is _NONE:
             return body
         if self.admit(bucket, key, headers):
@@ -122,7 +124,7 @@ class WriteScreen:
 
         `edges` yields the bytes around the part boundaries. An item of None marks a gap in the data.
         """
-        scanner = CardScanner(self._rules_of(bucket).allowed)
+        scanner = CardScanner(self._rules[bucket].allowed)
         async for edge in edges:
             if edge is None:
                 scanner.mark_gap()
@@ -148,14 +150,6 @@ class WriteScreen:
 
     def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
         return self._view.classification(bucket).classify_object(key, headers.tags)
-
-    def _rules_of(self, bucket: str) -> WriteRules:
-        stored = self._view.topology()
-        if stored is not self._stored or len(self._known) >= CACHED_MAX:
-            self._stored, self._known = stored, {}
-        if (rules := self._known.get(bucket)) is None:
-            rules = self._known[bucket] = write_rules_of(stored, bucket)
-        return rules
 
     def _submit_sample(self, bucket: str, key: str, headers: ObjectHeaders, rules: WriteRules, sample: bytes) -> None:
         if len(self._samples) < SAMPLES_AT_ONCE:

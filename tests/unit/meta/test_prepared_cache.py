@@ -1,0 +1,72 @@
+"""Prepared values are computed on demand, bounded, and never outlive a change."""
+
+from __future__ import annotations
+
+from unittest.mock import Mock
+
+import pytest
+
+from dwd.base.errors import Unavailable
+from dwd.meta.core.control.state import Part
+from dwd.meta.versioned_cache import CACHED_MAX, PreparedCache
+from dwd.meta.view import ControlView
+
+
+@pytest.fixture
+async def view_and_commit():
+    databases = Mock()
+    view = ControlView(databases)
+    return view, lambda *parts: databases.on_changed.call_args.args[0](frozenset(parts))
+
+
+async def test_change_recomputes_only_what_is_asked_for(view_and_commit):
+    view, commit = view_and_commit
+    computed = []
+    cache = view.prepare({Part.BUCKETS}, computed.append)
+    for name in "abab":
+        cache[name]
+    commit(Part.JOBS)
+    cache["a"]
+    commit(Part.JOBS, Part.BUCKETS)
+    cache["b"]
+    assert computed == ["a", "b", "b"]
+
+
+async def test_value_is_not_kept_when_a_change_overtakes_its_computation(view_and_commit):
+    view, commit = view_and_commit
+    state = ["old"]
+
+    def read_and_be_overtaken(_key):
+        value = state[0]
+        if value == "old":
+            state[0] = "new"
+            commit(Part.BUCKETS)
+        return value
+
+    cache = view.prepare({Part.BUCKETS}, read_and_be_overtaken)
+    assert [cache["a"], cache["a"]] == ["old", "new"]
+
+
+async def test_value_is_not_kept_when_its_source_has_yet_to_be_emptied(view_and_commit):
+    view, commit = view_and_commit
+    state = ["old"]
+    derived = view.prepare({Part.BUCKETS}, lambda key: source[key])
+    source = view.prepare({Part.BUCKETS}, lambda _key: state[0])
+    empty_source = source.begin_change
+    source.begin_change = lambda: (derived["a"], empty_source())  # a request runs in the middle of the commit
+    assert derived["a"] == "old"
+    state[0] = "new"
+    commit(Part.BUCKETS)
+    assert derived["a"] == "new"
+
+
+def test_cache_stays_bounded_with_many_buckets():
+    cache = PreparedCache(str)
+    assert all(cache[number] == str(number) and len(cache) <= CACHED_MAX for number in range(100_000))
+
+
+def test_error_is_not_kept():
+    cache = PreparedCache(Mock(side_effect=[Unavailable("meta.not_here", "no copy yet"), "row"]))
+    with pytest.raises(Unavailable):
+        cache["a"]
+    assert cache["a"] == "row"
