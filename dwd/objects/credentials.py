@@ -81,8 +81,7 @@ class ControlCredentials:
     async def _find(self, access_key: str, token: str) -> Credential | None:
         if not self._freshness.is_fresh():
             await self._freshness.ensure()
-        revision = self._view.revision(_USERS)
-        self._freshness.require()
+        revision = self._view.revision(_USERS)  # with no await since the check, so that its bound applies
         cached = self._opened.get((access_key, token))
         if cached is None or cached[0] != revision:
             loaded = await (self._load_session(access_key, token) if token else self._load_key(access_key))
