@@ -36,7 +36,7 @@ class Rules:
 
     def is_minio_compatible(self, bucket: str) -> bool:
         """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node lacks the cluster state."""
-        return MINIO_COMPATIBLE.effective_value(self._meta.view.topology(), bucket=bucket)
+        return self._meta.view.bucket_setting(MINIO_COMPATIBLE, bucket)
 
     def stands_in_for_minio(self) -> bool:
         return stands_in_for_minio(self._meta.view)

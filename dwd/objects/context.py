@@ -18,7 +18,7 @@ from dwd.base.regions import RegionState
 from dwd.base.versions import LATEST, UNLOCKED, Lock
 from dwd.base.work import Item, collect
 from dwd.blocks.pins.registry import PinRegistry
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import GOAL, with_goal
 from dwd.blocks.placement.policies import class_policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
@@ -68,6 +68,7 @@ This many rows take a few milliseconds if each has hundreds of headers.
 """
 _TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
 """The error codes for a command that is too new for its shard. Older leaders use meta.command_version."""
+_UNDER_QUOTA = (PutObject, CopyInsideShard, CompleteUpload)
 ANONYMOUS = "Anonymous"
 REQUEST_ID_CHARACTERS_MAX = 128
 
@@ -178,9 +179,9 @@ async def propose(
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
-        command = _mark_for_reencoding(context, make(row), row, written_under)
-        shard = context.meta.view.group_of(row.name, command.key)
-        if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)) and not over_quota:
+        command, limited_shard = _mark_for_reencoding(context, make(row), row, written_under), None
+        if isinstance(command, _UNDER_QUOTA) and not over_quota and context.quotas.is_limited(row):
+            limited_shard = context.meta.view.group_of(row.name, command.key)
             room = await context.quotas.compute_shard_limit(row, command.key, deadline=deadline)
             command = command if room is None else replace(command, room=room)
         try:
@@ -189,7 +190,7 @@ async def propose(
             return await context.gate.write(partial(_commit, context, row, command, once, deadline), deadline=deadline)
         except PermissionDenied as error:
             # If the key has moved, retry: the quota share belonged to a shard that has since been merged.
-            if shard == context.meta.view.group_of(row.name, command.key):
+            if limited_shard is None or limited_shard == context.meta.view.group_of(row.name, command.key):
                 raise context.quotas.annotate_error(error, row) from None
         except Conflict as error:
             if error.code in _TOO_EARLY:
@@ -234,8 +235,8 @@ def upgrade_pending_error() -> Unavailable:
 
 def policy_for(context: Context, row: BucketRow, storage_class: str) -> Policy:
     """Returns the block storage policy for this bucket and storage class."""
-    topology = context.meta.view.topology()
-    return class_policy(storage_class, policy_of(row, topology), topology)
+    view = context.meta.view
+    return class_policy(storage_class, with_goal(row.policy, view.bucket_setting(GOAL, row.name)), view.topology())
 
 
 def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders) -> Lock:
@@ -244,8 +245,10 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
     Raises InvalidArgument objects.bucket_without_lock.
     """
     rule = decode_rule(row.object_lock)
-    if rule is None and headers.lock is not None:
-        raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
+    if rule is None:
+        if headers.lock is not None:
+            raise InvalidArgument("objects.bucket_without_lock", "Bucket is missing Object Lock Configuration")
+        return UNLOCKED
     now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = choose_version_lock(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
     return (

@@ -134,7 +134,8 @@ async def _authorize_put(
 ) -> tuple[BucketRow, ObjectHeaders]:
     """Checks that the caller may write the key. Returns the bucket row and the headers to store."""
     NEW_KEY.check(key)
-    context.gate.require_open()
+    if context.meta.view.federation() is not None:
+        context.gate.require_open()
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     return access.row, await authorize_new_object(context, access, key, headers, acl, encryption, deadline=deadline)
 

@@ -31,6 +31,7 @@ from dwd.base.ids import GroupId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import Room, Usage
 from dwd.meta.core.tx import INTEGER_MAX
 from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, list_user_buckets, usage_in
@@ -72,6 +73,7 @@ class Quotas:
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
+        self._limited = meta.view.prepare({Part.QUOTAS, Part.ACCOUNTS}, self._has_quota)
         self._usage_cache: dict[tuple[Holder, str], _CachedUsage] = {}
         self._conflicts: dict[GroupId, tuple[float, dict[str, int]]] = {}
         """For each shard, a cache expiry time and the bytes of conflict records by bucket."""
@@ -82,6 +84,10 @@ class Quotas:
 
         Set later to `dwd.regions.replication.remote_usage.RemoteUsage.read_remote_usage`.
         """
+
+    def is_limited(self, row: BucketRow) -> bool:
+        """Returns whether the bucket or its owner has any quota. If not, `compute_shard_limit` returns None."""
+        return self._limited[row.name, row.owner]
 
     async def compute_shard_limit(
         self, row: BucketRow, key: str, *, replica: bool = False, resolving: bool = False, deadline: float
@@ -142,6 +148,10 @@ class Quotas:
                     ),
                     hint="complete or abort uploads, or ask an operator for a larger quota",
                 )
+
+    def _has_quota(self, names: tuple[str, str]) -> bool:
+        view, holders = self._meta.view, zip((Holder.BUCKET, Holder.USER), names, strict=True)
+        return not all(view.quota(*holder) is view.federal_quota(*holder) is NO_QUOTA for holder in holders)
 
     async def _load_usage(self, holder: Holder, name: str, deadline: float) -> _CachedUsage:
         """Returns the usage of a bucket or user, refreshing the cache if it has expired.

@@ -25,5 +25,8 @@ GOAL = Setting(
 
 def policy_of(bucket: BucketRow, settings: Stored) -> Policy:
     """Returns the bucket's storage policy, including its survival goal."""
-    goal = GOAL.effective_value(settings, bucket=bucket.name)
-    return bucket.policy if goal is Goal.NONE else replace(bucket.policy, goal=goal)
+    return with_goal(bucket.policy, GOAL.effective_value(settings, bucket=bucket.name))
+
+
+def with_goal(policy: Policy, goal: Goal) -> Policy:
+    return policy if goal is Goal.NONE else replace(policy, goal=goal)
