@@ -78,7 +78,7 @@ def is_bucket_in_scope(scope: Sequence[str], bucket: str) -> bool:
 
 def require_scope(view: ControlView, request: Request) -> None:
     """Raises PermissionDenied access.scope for a request outside the caller's scope. The middleware calls it."""
-    if not (scope := scope_of_caller(view, request)):
+    if not request.certificate or not (scope := scope_of_caller(view, request)):
         return
     if request.action in _WITHOUT_BUCKET or request.effect is Effect.QUERY:
         return

@@ -16,12 +16,13 @@ from dwd.features.audit.recording.hook.levels import Levels
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.audit.recording.quota import Quota
-from dwd.features.audit.retention.guard import guard_audit_archive
+from dwd.features.audit.retention.guard import install_archive_guard
 from dwd.features.context import FeatureContext
 from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.store.databases import Databases
 from dwd.meta.view import ControlView
 from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Audit
 from dwd.runtime.worker import Worker
 
 
@@ -33,7 +34,7 @@ def start(context: FeatureContext) -> None:
     context.workers.add(quota)
     hook = install_audit_hook(middleware, context.get(AuditContext).recorder, meta.view, clock, quota.limit)
     context.workers.add(context.stack.enter_context(hook))
-    middleware.checks.append(partial(guard_audit_archive, meta.view))
+    install_archive_guard(middleware, meta.view)
     middleware.admin_checks.append(partial(record_job_start, middleware))
 
 
@@ -61,7 +62,10 @@ def install_audit_hook(
     middleware.witness = auditor
     middleware.quotas.append(auditor.require_space)
     middleware.observers.append(auditor.observe)
-    middleware.demands.append(lambda request: levels.get_level(view.topology(), request.bucket))
+    middleware.add_demand(
+        lambda request: levels.get_level(view.topology(), request.bucket),
+        lambda bucket: levels.get_level(view.topology(), bucket) is not Audit.OFF,
+    )
     try:
         yield auditor
     finally:

@@ -12,13 +12,14 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from dwd.api.config import S3, SignatureV2
+from dwd.base.formats.classification import UNCLASSIFIED
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance import metrics
 from dwd.features.compliance.classification.audit_levels import required_level
 from dwd.features.compliance.enforcement.ended_protections import EndedProtections
-from dwd.features.compliance.enforcement.guards import get_enabled_frameworks, refuse_signature_v2
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks, read_switches, refuse_signature_v2
 from dwd.features.compliance.enforcement.repairs import settings_repairs
 from dwd.features.compliance.settings import LOGOFF
 from dwd.features.compliance.usage import TOTP_RECORDS, is_in_use, key_ages
@@ -37,21 +38,30 @@ COMPLIANCE = "dwd.features.compliance.wiring:compliance_context"
 
 
 async def start(context: FeatureContext) -> None:
-    view, middleware, ages = context.meta.view, context.middleware, key_ages(context)
-    middleware.demands.append(partial(required_level, view))
-    if context.get(S3).signature_v2 is SignatureV2.AUTO:
-        middleware.checks.append(partial(refuse_signature_v2, view))
-    middleware.checks.append(partial(_enforce, context))
-    middleware.checks.append(
-        lambda request: (
-            ages.check(request) if CheckId.KEY_AGE in get_enabled_frameworks(view).checks_for(request.bucket) else None
-        )
-    )
+    install_checks(context)
     context.get(JobRunner).missing_right = partial(_find_missing_grant, context)
     context.get(StateChecker).on_wrong.append(settings_repairs(context).record_corruption)
     export_gauges(context)
-    if view.topology_or_none() is not None and is_in_use(context):
+    if context.meta.view.topology_or_none() is not None and is_in_use(context):
         await context.build(COMPLIANCE)
+
+
+def install_checks(context: FeatureContext) -> None:
+    view, middleware, ages = context.meta.view, context.middleware, key_ages(context)
+
+    def has_frameworks(_bucket: str) -> bool:
+        """Raises Unavailable while the settings are unknown, so that no answer is kept."""
+        return bool(read_switches(view.topology()).scopes)
+
+    def check_key_age(request: Request) -> None:
+        if CheckId.KEY_AGE in get_enabled_frameworks(view).checks_for(request.bucket):
+            ages.check(request)
+
+    middleware.add_demand(partial(required_level, view), lambda bucket: view.classification(bucket) is not UNCLASSIFIED)
+    if context.get(S3).signature_v2 is SignatureV2.AUTO:
+        middleware.add_check(partial(refuse_signature_v2, view), has_frameworks)
+    middleware.add_check(partial(_enforce, context), has_frameworks)
+    middleware.add_check(check_key_age, has_frameworks)
 
 
 def export_gauges(context: FeatureContext) -> None:

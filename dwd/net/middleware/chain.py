@@ -8,9 +8,10 @@ Invariants: a bug in a check rejects the request. A failing observer affects nei
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import replace
+from itertools import filterfalse
 from typing import Protocol
 
 import structlog
@@ -18,7 +19,7 @@ import structlog
 from dwd.base.errors import Busy, DwError, PermissionDenied
 from dwd.net.middleware.guard import Guard
 from dwd.net.middleware.refusal_log import RefusalLog
-from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
+from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Interface, Request
 
 BROKEN_OFF = "doors.broken_off"
 """The error code of a request that was canceled or failed with an unexpected exception."""
@@ -32,8 +33,17 @@ Demand = Callable[[Request], Audit]
 """A hook that returns the audit level that the request's bucket and object key require. The highest result applies."""
 Observer = Callable[[Request], None]
 """A hook that receives each finished request. It must not block, and should not keep the request."""
+Condition = Callable[[str], bool]
+"""Returns whether a check or demand can affect any S3 request on the named bucket. It may raise DwError.
 
-_ADMIN, _STRICT = Effect.ADMIN, Audit.STRICT
+It may depend only on the settings and on the buckets' configuration, because its result is kept until they change.
+"""
+Hooks = tuple[Check | Demand, ...]
+
+BUCKET_CHARACTERS_MAX = 64
+"""The length at which a client's bucket name is cut before it is cached. No bucket has so long a name."""
+
+_ADMIN, _STRICT, _S3 = Effect.ADMIN, Audit.STRICT, Interface.S3
 """Aliases for enum members, because a global is faster to look up."""
 _UNDER_QUOTA = (Effect.POLICY, Effect.QUERY)
 _log = structlog.get_logger("dwd.doors")
@@ -80,6 +90,10 @@ class Middleware:
         self.masks: list[Callable[[Request], DwError | None]] = []
         """Hooks that run after failed authentication. They may return a substitute error that hides the reason."""
         self.demands: list[Demand] = []
+        self.conditions: dict[Check | Demand, Condition] = {}
+        """Says to which buckets a check or demand applies. One without a condition runs for every request."""
+        self.idle_hooks: Mapping[str, Hooks] | None = None
+        """The cached results of `list_idle_hooks`, by bucket. Without this cache, every hook runs."""
         self.quotas: list[Check] = []
         """The checks that run last, for audited buckets and for requests with the effect POLICY or QUERY."""
         self.admin_checks: list[Check] = []
@@ -98,6 +112,20 @@ class Middleware:
         self.witness: AuditHook | None = None
         self.guard: Guard | None = None
 
+    def add_check(self, check: Check, applies: Condition) -> None:
+        """Adds a check that S3 requests skip on the buckets to which it does not apply."""
+        self.checks.append(check)
+        self.conditions[check] = applies
+
+    def add_demand(self, demand: Demand, applies: Condition) -> None:
+        """Adds a demand that S3 requests skip on the buckets to which it does not apply."""
+        self.demands.append(demand)
+        self.conditions[demand] = applies
+
+    def list_idle_hooks(self, bucket: str) -> Hooks:
+        """Returns the checks and demands that cannot affect an S3 request on the bucket. Raises DwError."""
+        return tuple(hook for hook, applies in self.conditions.items() if not applies(bucket))
+
     async def check_before_auth(self, request: Request) -> None:
         """Runs the checks that precede authentication, and propagates their errors."""
         if self.screens:
@@ -108,11 +136,12 @@ class Middleware:
 
         Raises Unavailable if a required audit record cannot be written.
         """
-        await _run_checks(self.checks, request)
+        await _run_checks(filterfalse(self._find_idle_hooks(request).__contains__, self.checks), request)
         if request.effect is _ADMIN:  # no demand may keep operators from repairing the audit log
             await _run_checks(self.admin_checks, request)
         elif request.bucket:
-            for demand in self.demands:
+            # A check may have waited for the bucket's configuration to arrive, so the idle hooks are looked up again.
+            for demand in filterfalse(self._find_idle_hooks(request).__contains__, self.demands):
                 if (audit := demand(request)) > request.audit:
                     request.audit = audit
         if request.audit or request.effect in _UNDER_QUOTA:
@@ -189,6 +218,14 @@ class Middleware:
         finally:
             self.finish(request)
 
+    def _find_idle_hooks(self, request: Request) -> Hooks:
+        if request.door is not _S3 or request.message is not None or self.idle_hooks is None:
+            return ()
+        try:
+            return self.idle_hooks[request.bucket[:BUCKET_CHARACTERS_MAX]]
+        except DwError:  # each hook knows what to do without the cluster's state
+            return ()
+
 
 def _is_mutation(request: Request) -> bool:
     """Returns whether the request changes data, or is a subrequest of one that does.
@@ -198,7 +235,7 @@ def _is_mutation(request: Request) -> bool:
     return request.effect in CHANGES or (request.whole is not None and request.whole.effect in CHANGES)
 
 
-async def _run_checks(checks: list[Check], request: Request) -> None:
+async def _run_checks(checks: Iterable[Check], request: Request) -> None:
     try:
         for check in checks:
             if (waiting := check(request)) is not None:

@@ -43,6 +43,7 @@ from dwd.node.serving.token_listener import make_token_server
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.objects.notifications.live_feed import LiveFeed
+from dwd.objects.prepared_hooks import skip_idle_hooks
 from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.observability.health import Check, Health
@@ -86,6 +87,7 @@ class Listeners:
             _start_keyring_sync(node_context, metadata, feature_stack)
             context.middleware.checks.append(partial(require_scope, metadata.client.view))
             await start_features(context, (BUILT_IN, *FEATURES))
+            skip_idle_hooks(context.middleware, metadata.client.view)
             handlers, interceptor = (
                 AdminHandlers(context.servicer),
                 GrpcInterceptor(context.middleware, context.role_of),

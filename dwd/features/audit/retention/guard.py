@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from dwd.api.plugins.access import EVERYBODY, PREFIX, role_name
@@ -10,6 +11,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.features.audit.retention.archive import BUCKET_PREFIX, is_audit_archive
 from dwd.meta.core.control.rows import Role
 from dwd.meta.view import ControlView
+from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
@@ -21,6 +23,10 @@ _JOBS_ON_CONTENTS = frozenset(
 Other kinds only maintain a bucket's storage. They are allowed on the archive, because operators need them to remove a
 node.
 """
+
+
+def install_archive_guard(middleware: Middleware, view: ControlView) -> None:
+    middleware.add_check(partial(guard_audit_archive, view), lambda bucket: bucket.startswith(BUCKET_PREFIX))
 
 
 def guard_audit_archive(view: ControlView, request: Request) -> None:

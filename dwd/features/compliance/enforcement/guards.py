@@ -19,7 +19,10 @@ def get_enabled_frameworks(view: ControlView) -> Switches:
 
     If this node has not received the topology yet, no framework counts as enabled.
     """
-    topology = view.topology_or_none()
+    return read_switches(view.topology_or_none())
+
+
+def read_switches(topology: Topology | None) -> Switches:
     if topology is not _last[0][0]:
         _last[0] = topology, Switches({row.name: row.value for row in topology.settings} if topology else {})
     return _last[0][1]
