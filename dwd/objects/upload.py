@@ -165,21 +165,34 @@ class Upload:
         return self.stored
 
     async def _store_whole(self, body: Body) -> Stored:
-        """Reads a small body whole, and stores it inline or as one block. Nothing overlaps, so it needs no task."""
+        """Reads a small body whole, and stores it inline or as one block, without starting a task."""
         data = b"".join([chunk async for chunk in body.chunks()])
         self.deadline += self._context.clock.monotonic() - self._written_at
-        await self._hash(data)
         stored, self._single = self.stored, True
-        stored.size, stored.etag = len(data), (self._verified_md5 or self._md5.digest()).hex()
+        stored.size = len(data)
         if len(data) <= self._inline_bytes_max:
+            await self._hash(data)
             stored.inline = data
         elif data:
-            lease = await self._prepare_write(len(data))
-            try:
-                stored.blocks.append(await self._pack_and_write(data, 0))
-            finally:
-                lease.release()
+            await self._write_only_block(data)
+        stored.etag = (self._verified_md5 or self._md5.digest()).hex()
         return stored
+
+    async def _write_only_block(self, block: bytes) -> None:
+        """Writes a small body's block, and hashes it on the event loop while the devices sync it."""
+        unhashed = [block] if self._verified_md5 is None else []
+
+        def hash_once() -> None:
+            if unhashed:
+                self._md5.update(unhashed.pop())
+
+        lease, loop = await self._prepare_write(len(block)), asyncio.get_running_loop()
+        loop.call_soon(loop.call_soon, hash_once)  # the fragments reach their devices in the loop's next iteration
+        try:
+            self.stored.blocks.append(await self._pack_and_write(block, 0))
+        finally:
+            lease.release()
+        hash_once()
 
     async def _store(self, body: Body, chunker: Chunker, tasks: asyncio.TaskGroup) -> None:
         async with aclosing(body.chunks()) as chunks:
