@@ -10,7 +10,7 @@ every class. `InitVar`, `__hash__ = None` and `copy.replace` are not supported.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import FrozenInstanceError, dataclass, field, fields, is_dataclass
+from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
 from functools import partial
 from types import FunctionType
 from typing import Any, TypeVar, cast, dataclass_transform, overload
@@ -18,7 +18,6 @@ from typing import Any, TypeVar, cast, dataclass_transform, overload
 T = TypeVar("T")
 
 _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
-    "__init__": ("init", "frozen", "slots"),
     "__repr__": ("repr",),
     "__eq__": ("eq",),
     "__hash__": ("unsafe_hash",),
@@ -28,7 +27,8 @@ _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
     "__dataclass_fields__": (),
     "__dataclass_params__": ("frozen",),
 }
-"""Maps each generated member to the `dataclass` options that are needed to generate it."""
+"""Maps each member that `dataclass` generates to the options that are needed for it."""
+_FROM_FACTORY = object()
 
 
 @overload
@@ -46,7 +46,8 @@ def _rebuild_with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
     body = {name: value for name, value in vars(kind).items() if name not in {"__dict__", "__weakref__"}}
     defaults = {name: body.pop(name) for name in names if name in body}
     inherited = {slot for base in kind.__mro__[1:] for slot in vars(base).get("__slots__", ())}
-    body |= {name: _DeferredMember(defaults, kw_only=kw_only) for name in _OPTIONS_BY_MEMBER if body.get(name) is None}
+    missing = [name for name in ("__init__", *_OPTIONS_BY_MEMBER) if body.get(name) is None]
+    body |= {name: _DeferredMember(defaults, kw_only=kw_only) for name in missing}
     body["__slots__"] = tuple(name for name in names if name not in inherited)
     body["__qualname__"] = kind.__qualname__
     body["__setattr__"] = body["__delattr__"] = _refuse_change
@@ -65,8 +66,11 @@ class _DeferredMember:
         self._kind, self._name = kind, name
 
     def __get__(self, instance: object, owner: type) -> object:
-        options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
-        member = vars(dataclass(kw_only=self._kw_only, **options)(self._build_template_class()))[self._name]
+        if self._name == "__init__":
+            member = _compile_init(self._kind)
+        else:
+            options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
+            member = vars(dataclass(kw_only=self._kw_only, **options)(self._build_template_class()))[self._name]
         setattr(self._kind, self._name, member)
         return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
 
@@ -79,9 +83,34 @@ class _DeferredMember:
         body["__annotations__"] = {name: spec.type for name, spec in inherited.items()} | kind.__annotations__
         # Without a docstring, `dataclass` would take the time to write one.
         body |= {"__module__": kind.__module__, "__qualname__": kind.__qualname__, "__doc__": kind.__name__}
-        if hasattr(kind, "__post_init__"):
-            body["__post_init__"] = kind.__post_init__
         return type(kind.__name__, (), body)
+
+
+def _compile_init(kind: type) -> object:
+    """Returns the `__init__` of a frozen dataclass. To generate it, `dataclass` would compile two more methods."""
+    scope: dict[str, Any] = {"__name__": kind.__module__, "__set__": object.__setattr__, "__factory__": _FROM_FACTORY}
+    positional, keywords, lines = ["__self__"], list[str](), list[str]()
+    for spec in (specs := fields(kind)):
+        name = parameter = value = spec.name
+        default = f"__default_{name}__"
+        if spec.default_factory is not MISSING:
+            scope[default], parameter = spec.default_factory, f"{name}=__factory__"
+            value = f"{default}() if {name} is __factory__ else {name}" if spec.init else f"{default}()"
+        elif spec.default is not MISSING:
+            scope[default], parameter = spec.default, f"{name}={default}"
+            value = name if spec.init else default
+        elif not spec.init:
+            continue
+        if spec.init:
+            (keywords if spec.kw_only else positional).append(parameter)
+        lines.append(f"__set__(__self__, {name!r}, {value})")
+    lines.append("__self__.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
+    parameters = ", ".join((*positional, "*", *keywords) if keywords else positional)
+    exec(f"def __init__({parameters}): {'; '.join(lines)}", scope)  # noqa: S102 - it holds only the names of fields
+    method = scope["__init__"]
+    method.__qualname__ = f"{kind.__qualname__}.__init__"
+    method.__annotations__ = {spec.name: spec.type for spec in specs if spec.init} | {"return": None}
+    return method
 
 
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))

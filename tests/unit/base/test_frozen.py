@@ -38,6 +38,24 @@ def test_values_print_compare_hash_and_copy_as_standard_ones_do(names: str, opti
     assert observed(frozen) == observed(STANDARD)
 
 
+@pytest.mark.parametrize("kw_only", [True, False])
+@pytest.mark.parametrize("init", [True, False])
+@pytest.mark.parametrize("options", [{}, {"default": 7}, {"default_factory": list}])
+@pytest.mark.parametrize("given", [{}, {"self": 1}, {"self": 1, "b": 2}, {"self": 1, "c": 3}])
+def test_constructor_takes_what_a_standard_one_takes(kw_only, init, options, given) -> None:
+    def observed(declare: Any) -> object:
+        kind = declare(plain(["self", "b"], b=field(init=init, **options)))
+        parameters = [(one.name, one.kind, one.annotation) for one in inspect.signature(kind).parameters.values()]
+        try:
+            first, second = kind(**given), kind(**given)
+        except TypeError as error:
+            return parameters, str(error).partition("()")[2]
+        values = [getattr(row, "b", None) for row in (first, second)]
+        return parameters, first.self, values, values[0] is values[1]
+
+    assert observed(frozen(kw_only=kw_only)) == observed(dataclass(frozen=True, slots=True, kw_only=kw_only))
+
+
 def test_field_can_be_neither_set_nor_deleted() -> None:
     row = frozen(plain("a"))(a=1)
     with pytest.raises(FrozenInstanceError):
