@@ -26,6 +26,7 @@ from dwd.runtime.journal.segments import HEADER_BYTES
 
 WINDOW_BYTES = 4 * MIB
 """The size of one read. A larger batch is read whole."""
+_ZEROS = bytes(MIB // 16)
 
 
 @frozen
@@ -196,4 +197,5 @@ class SegmentScan:
 
 def is_blank(content: Buffer) -> bool:
     """Returns whether all bytes are zero."""
-    return bytes(content) == bytes(len(content))
+    view = memoryview(content)
+    return all(_ZEROS.startswith(view[start : start + len(_ZEROS)]) for start in range(0, len(view), len(_ZEROS)))
