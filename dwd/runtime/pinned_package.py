@@ -11,13 +11,14 @@ from __future__ import annotations
 
 import os
 import sys
-import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+import zstandard
 
 from dwd.base.former_paths import FormerNameLoader
 
@@ -33,18 +34,20 @@ def pin_package() -> None:
     if _pinned:
         return
     imported = {getattr(module, "__file__", None) for module in list(sys.modules.values())}
+    compress = zstandard.ZstdCompressor(level=1).compress
     for path in _iter_files(f"{_PARENT}/{_PACKAGE}"):
         if path not in imported:
-            with suppress(OSError), Path(path).open("rb") as file:
+            with suppress(OSError), Path(path).open("rb", buffering=0) as file:
                 status = os.fstat(file.fileno())
-                _pinned[path] = status.st_ctime_ns, zlib.compress(file.read(status.st_size), level=1)
+                packed = memoryview(compress(file.read(status.st_size)))
+                _pinned[path] = status.st_ctime_ns, bytes(packed)  # the copy frees the room that it did not fill
     sys.meta_path.insert(0, _Finder())
 
 
 def read_package_file(path: Path | str) -> bytes:
     """Returns a file of the package, as it was when the package was pinned. Raises OSError."""
     # nosemgrep: unbounded-read - this process compressed it
-    return zlib.decompress(entry[1]) if (entry := _pinned.get(str(path))) else Path(path).read_bytes()
+    return zstandard.decompress(entry[1]) if (entry := _pinned.get(str(path))) else Path(path).read_bytes()
 
 
 def read_folder(folder: Path) -> dict[str, bytes]:
