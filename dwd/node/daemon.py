@@ -63,8 +63,8 @@ from dwd.runtime.tasks import Tasks
 
 _log = structlog.get_logger("dwd.node")
 
-READY_SECONDS = 0.1
-"""How often a starting node checks whether it is ready, so that it can notify its supervisor."""
+READY_SECONDS_MIN, READY_SECONDS = 0.005, 0.1
+"""The first and the longest pause between a starting node's checks of whether it is ready."""
 SET_UP_CHECK = "setup"
 SET_UP_SECONDS_MAX = 60.0
 """How long S3 of an existing store waits for the setup. A full or damaged store must still serve what it can."""
@@ -217,9 +217,10 @@ class Daemon:
         return "the store is still being set up" if self._pending_set_up else ""
 
     async def _finish_startup(self, node_context: NodeContext, listeners: Listeners) -> None:
-        health = listeners.context.health
-        while not all(check.passed or check.name == SET_UP_CHECK for check in health.check_startup().results):  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
-            await asyncio.sleep(READY_SECONDS)
+        health, pause = listeners.context.health, 0.0
+        while not all(check.passed or check.name == SET_UP_CHECK for check in health.check_startup().results):
+            pause = min(pause + READY_SECONDS_MIN, READY_SECONDS)
+            await asyncio.sleep(pause)  # readiness turns with time too, and nothing announces it
         if self._pending_set_up is not None:
             try:
                 await self._pending_set_up(listeners.context)
