@@ -96,6 +96,8 @@ class Lifecycle:
             await self._create_replica(
                 group, member.replica, FIRST_HARD_STATE, (first_entry(configuration),), witness=witness
             )
+            if len(configuration.members) == 1:
+                self._engine.replicas[group].core.campaign_early()
 
     async def bootstrap_with_state(self, group: GroupId, replica: ReplicaId, make: Callable[[], SnapshotMeta]) -> None:
         """Creates a group with an initial state.
