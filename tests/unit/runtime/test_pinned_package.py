@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import zstandard
 
 import dwd
 from dwd.base import former_paths
@@ -33,6 +34,7 @@ def python(tmp_path):
         (tmp_path / folder).mkdir(parents=True)
     for name in ("dwd", "dwd/base", "dwd/runtime", "dwd/late"):
         (tmp_path / name / "__init__.py").touch()
+    (tmp_path / "zstandard").symlink_to(Path(zstandard.__file__).parent)
     shutil.copy(pinned_package.__file__, tmp_path / "dwd/runtime")
     shutil.copy(former_paths.__file__, tmp_path / "dwd/base")
     (tmp_path / "dwd/base/former_paths.txt").write_text("dwd.late.module dwd.late.module FORMER_VALUE=VALUE")
