@@ -17,6 +17,8 @@ but does not use it.
 
 from __future__ import annotations
 
+from functools import lru_cache
+
 from dwd.base.errors import InvalidArgument
 from dwd.base.header_format import (
     FORMAT_WITH_MORE,
@@ -34,6 +36,8 @@ HEADERS_BYTES_MAX = 8 * 1024
 USER_METADATA_BYTES_MAX = 2 * 1024
 """S3's limit on the total size of user metadata names and values."""
 DEFAULT = ObjectHeaders()
+SHORT_BYTES_MAX, SHORT_CACHED_MAX = 256, 1_024
+"""Headers this short are parsed once. They mostly hold just a content type and a writer, which many objects share."""
 
 
 def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
@@ -64,6 +68,15 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
     """Decodes stored headers. Raises Corrupt, or VersionRefused for a newer format."""
     if not encoded:
         return DEFAULT
+    return _decode_short(encoded) if len(encoded) <= SHORT_BYTES_MAX else _decode(encoded)
+
+
+@lru_cache(SHORT_CACHED_MAX)
+def _decode_short(encoded: bytes) -> ObjectHeaders:
+    return _decode(encoded)
+
+
+def _decode(encoded: bytes) -> ObjectHeaders:
     content_type, system, user, more = decode_header_parts(encoded)
     writer = read_writer(encoded)
     if encoded[:1] != FORMAT_WITH_MORE:
