@@ -65,7 +65,7 @@ async def authorize_new_object(
             await context.keys.prefetch_named_key((encryption and encryption.named_key) or at.row.at_rest.named_key)
         headers = headers if kms == headers.kms else replace(headers, kms=kms)
     if at.rules is None and wish is None:
-        return replace(headers, access="") if headers.access else headers
+        return _without_access(headers)
     return await _apply_ownership(context, at, headers, wish, deadline=deadline)
 
 
@@ -98,7 +98,7 @@ async def _apply_ownership(
     if rules.ownership is Ownership.ENFORCED and (
         requested_acl is None or _is_redundant_acl(requested_acl, access.caller, rules.owner)
     ):
-        return replace(headers, access="")
+        return _without_access(headers)
     owner = _choose_owner(access.caller, rules, requested_acl)
     acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
     if requested_acl is not None:
@@ -106,6 +106,10 @@ async def _apply_ownership(
         acl = await resolve_requested_acl(context, rules, requested_acl, owner, deadline=deadline)
     stored = record_generations(context.meta.view, ObjectRules(owner=owner, acl=acl), rules.owner)
     return replace(headers, access=encode_access(stored, rules.owner))
+
+
+def _without_access(headers: ObjectHeaders) -> ObjectHeaders:
+    return replace(headers, access="") if headers.access else headers
 
 
 def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Any
 
 from dwd.base.errors import Corrupt
@@ -28,6 +29,7 @@ from dwd.objects.access.public import ALL_BLOCKED, BLOCK_NAMES, NOTHING_BLOCKED,
 POLICY, ACL, OWNERSHIP, BLOCK = "policy", "acl", "ownership", "public-access-block"
 """The kinds of bucket documents that control access. POLICY is stored verbatim."""
 KINDS = frozenset({POLICY, ACL, OWNERSHIP, BLOCK})
+OWNERS_CACHED_MAX = 1_024
 REMOVED = b"removed"
 """The document stored when the ownership setting or public access block is deleted.
 
@@ -99,9 +101,14 @@ def encode_object(rules: ObjectRules) -> str:
 def decode_object(text: str, bucket_owner: str) -> ObjectRules:
     """Decodes an object's owner and ACL. Empty text means private to the bucket's owner. Raises Corrupt."""
     if not text:
-        return ObjectRules(owner=bucket_owner, acl=canned_acl(Canned.PRIVATE, bucket_owner, bucket_owner))
+        return _build_private_rules(bucket_owner)
     owner, rows = _load_json(text)
     return ObjectRules(owner=owner, acl=_decode_grants(rows))
+
+
+@lru_cache(OWNERS_CACHED_MAX)
+def _build_private_rules(owner: str) -> ObjectRules:
+    return ObjectRules(owner=owner, acl=canned_acl(Canned.PRIVATE, owner, owner))
 
 
 def _encode_grants(acl: Acl) -> list[list[str]]:
