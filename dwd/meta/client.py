@@ -98,20 +98,21 @@ class MetaClient:
         self._databases = databases
         self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
         self._holdings: dict[GroupId, tuple[LogIndex, HoldingsAnswer]] = {}
-        self._view = ControlView(databases)
-        self.disk_shortages = DiskShortages(self._view)
-        self.space_waiter = SpaceWaiter(self._view, clock)
+        self.view = ControlView(databases)
+        """This node's copy of the control group, for reads that may be slightly stale."""
+        self.disk_shortages = DiskShortages(self.view)
+        self.space_waiter = SpaceWaiter(self.view, clock)
         self._freshness = freshness or Freshness(host, clock)
         self._router = Router(
             node=node,
             host=host,
             local=LocalGroups(host, databases),
             peers=peers,
-            view=self._view,
+            view=self.view,
             clock=clock,
             rng=rng,
         )
-        self._trash_marker = TrashMarker(self._view, self.disk_shortages)
+        self._trash_marker = TrashMarker(self.view, self.disk_shortages)
         self._proposer = Proposer(
             self._router,
             rng,
@@ -125,11 +126,6 @@ class MetaClient:
         self.backlogs = BacklogCounter(self.read_group, clock)
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []
-
-    @property
-    def view(self) -> ControlView:
-        """This node's copy of the control group, for reads that may be slightly stale."""
-        return self._view
 
     @property
     def freshness(self) -> Freshness:
@@ -153,7 +149,7 @@ class MetaClient:
         With `once`, raises Conflict meta.answered_before if the shard already executed the same request. See
         `dwd.meta.core.idempotency`.
         """
-        owner, fence = partial(self._view.group_of, command.bucket, command.key), current_fence()
+        owner, fence = partial(self.view.group_of, command.bucket, command.key), current_fence()
         return await self.retry_on_wrong_shard(
             lambda: self._proposer.propose(
                 owner(), command, deadline=deadline, fence=fence, once=once, origin=origin, owner=owner
@@ -232,7 +228,7 @@ class MetaClient:
         """Reads from the shard that owns the key: linearizably, or like `read_nearby` if `nearby` is set."""
         read = self.read_nearby if nearby else self.read_group
         return await self.retry_on_wrong_shard(
-            lambda: read(self._view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
+            lambda: read(self.view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
         )
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
@@ -292,7 +288,7 @@ class MetaClient:
         (settings counter) of that deletion as `begun_under`. Conflict is raised if the deletion cannot be resumed.
         """
         delete = partial(deletion.delete_bucket, checks=self.deletion_checks, finalizers=self.deletion_finalizers)
-        notifies = NOTIFICATION in self._view.documents(name)
+        notifies = NOTIFICATION in self.view.documents(name)
         await self.retry_on_wrong_shard(
             lambda: delete(self, name, deadline=deadline, begun_under=begun_under), deadline=deadline
         )
@@ -322,8 +318,8 @@ class MetaClient:
         await self.refresh_view(deadline=deadline)
         if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
             return
-        revision = self._view.log_index()
-        row, stored = self._view.bucket(bucket), self._view.document(bucket, NOTIFICATION)
+        revision = self.view.log_index()
+        row, stored = self.view.bucket(bucket), self.view.document(bucket, NOTIFICATION)
         owner, rules = (row.owner, stored.document) if row and stored else ("", b"")
         command = SetSubscription(bucket=bucket, revision=revision, owner=owner, rules=rules)
         await bucket_settings.send_to_shards(self, bucket, command, deadline=deadline)
@@ -334,12 +330,12 @@ class MetaClient:
 
     def shards(self) -> tuple[GroupId, ...]:
         """Returns all shard groups, or none until this node knows that the cluster is initialized."""
-        return tuple(dict.fromkeys(r.group for r in self._view.topology().shard_map.ranges))
+        return tuple(dict.fromkeys(r.group for r in self.view.topology().shard_map.ranges))
 
     def has_trail(self) -> bool:
         """Returns whether the audit log's group exists, according to this node's copy of the control group."""
         try:
-            return self._view.has_records(FOUNDED_KIND)
+            return self.view.has_records(FOUNDED_KIND)
         except DwError:  # there is no copy of the control group here now
             return False
 
@@ -406,7 +402,7 @@ class MetaClient:
     async def _mark_for_trash(self, group: GroupId, command: object, deadline: float) -> int:
         if not isinstance(command, Removing) or self.version(CONTROL_GROUP) < gates.TRASH:
             return 0
-        row, epoch = self._view.bucket(command.bucket), getattr(command, "bucket_epoch", 0)
+        row, epoch = self.view.bucket(command.bucket), getattr(command, "bucket_epoch", 0)
         if row is None or row.epoch < epoch:  # the bucket may be a new one
             row = (await self.read(GetBucket(name=command.bucket), deadline=deadline)).bucket
         return self._trash_marker.choose_mark(group, row) if row else 0
@@ -414,7 +410,7 @@ class MetaClient:
     async def _resolve_foreign_blocks(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
         return await self.retry_on_wrong_shard(
             lambda: foreign_blocks.resolve_foreign_blocks(
-                answer, foreign, self._view.group_of, self._make_reader(deadline)
+                answer, foreign, self.view.group_of, self._make_reader(deadline)
             ),
             deadline=deadline,
         )
@@ -426,7 +422,7 @@ class MetaClient:
         """Yields the shards that may hold keys with the prefix, in key order, starting with the one for `after`."""
         first = shard_key(bucket, max(prefix, after) if after.startswith(prefix) else prefix)
         end = prefix_end(shard_key(bucket, prefix))
-        ranges = self._view.shard_ranges()
+        ranges = self.view.shard_ranges()
         for index, key_range in enumerate(ranges):
             next_start = ranges[index + 1].start if index + 1 < len(ranges) else None
             if (next_start is None or next_start > first) and key_range.start < end:

@@ -157,7 +157,7 @@ class Answers:
 
     def __init__(self, node, view, middleware):
         meta = copy(node.meta)
-        vars(meta).update(dict.fromkeys(vars(meta).keys() & {"view", "_view"}, view))
+        meta.view = view
         self._view, self._middleware = view, middleware
         self._objects = replace(node.dr.objects, meta=meta, rules=Rules(meta), quotas=Quotas(meta, node.clock))
         self._credentials = ControlCredentials(view, meta.freshness, node.dr.ring)

@@ -32,9 +32,9 @@ class Shards:
         self.asked: list[GroupId] = []
         topology = SimpleNamespace(shard_map=ShardMap(epoch=1, ranges=ranges), nodes=())  # type: ignore[arg-type]
         self.client: Any = MetaClient.__new__(MetaClient)
-        self.client._view = ControlView.__new__(ControlView)
-        self.client._view._starts = None
-        self.client._view.topology = lambda: topology
+        self.client.view = ControlView.__new__(ControlView)
+        self.client.view._starts = None
+        self.client.view.topology = lambda: topology
         self.client._router = self.client._proposer = self
 
     async def answer(self, group: GroupId, query: Any, *, deadline: float) -> Any:

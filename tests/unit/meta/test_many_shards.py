@@ -24,10 +24,10 @@ def shards(request: Any, tmp_path_factory: Any) -> Iterator[Shards]:
     made = Shards(tmp_path_factory.mktemp("shards"), STARTS[request.param])
     for bucket in ("a", "b", "c"):
         for key in KEYS if bucket == "b" else ("z",):
-            group = made.client._view.group_of(bucket, key)
+            group = made.client.view.group_of(bucket, key)
             made.groups[group].send(PutObject(bucket=bucket, key=key, bucket_epoch=1, size=1, etag="e", inline=b"x"))
     for at, key in enumerate(KEYS[::3]):
-        group = made.client._view.group_of("b", key)
+        group = made.client.view.group_of("b", key)
         made.groups[group].send(CreateUpload(bucket="b", key=key, bucket_epoch=1, upload=f"{at:032x}"))
     yield made
     made.close()
@@ -96,10 +96,10 @@ async def test_pages_of_uploads_add_up_too(shards: Shards, prefix: str, delimite
 async def test_only_the_shards_of_the_prefix_are_asked(shards: Shards) -> None:
     shards.asked.clear()
     await shards.client.list_objects(ListObjects(bucket="b", prefix="a"), deadline=0)
-    assert shards.asked == [shards.client._view.group_of("b", "a")]
+    assert shards.asked == [shards.client.view.group_of("b", "a")]
     shards.asked.clear()
     await shards.client.list_objects(ListObjects(bucket="c"), deadline=0)
-    assert set(shards.asked) == {shards.client._view.group_of("c", "z")}
+    assert set(shards.asked) == {shards.client.view.group_of("c", "z")}
 
 
 async def held(shards: Shards, *buckets: str) -> dict[str, int]:

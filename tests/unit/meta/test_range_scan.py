@@ -41,7 +41,7 @@ def shards(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shards]:
         commands += [replace(PUT, key=key, versioning=Versioning.ENABLED) for key in keys[::3] * 3]
         commands += [DeleteObject(bucket="b", key=k, bucket_epoch=1, versioning=Versioning.ENABLED) for k in keys[::5]]
         for command in commands:
-            made.groups[made.client._view.group_of(command.bucket, command.key)].send(command)
+            made.groups[made.client.view.group_of(command.bucket, command.key)].send(command)
         yield made
 
 
