@@ -43,6 +43,7 @@ from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
+from dwd.api.s3.read_batches import READ_METHODS, ReadBatches
 from dwd.api.s3.redirects import find_region_redirect
 from dwd.api.s3.refused_requests import describe_refusal, is_refusal
 from dwd.api.s3.reply_writer import send
@@ -117,6 +118,7 @@ class S3Server:
         self.requests = RequestLimiter(
             self._limiter, clock, places=self._options.requests_max, queue_seconds=self._options.place_seconds
         )
+        self._batches = ReadBatches(self._limiter, self.requests)
         self._unwatch = telemetry.IN_FLIGHT.watch(lambda: self.active)
         self._main_server = main_server
         self.keeps_connections = True
@@ -205,7 +207,8 @@ class S3Server:
         )
         reply, answered = _NO_REPLY, 0.0
         record.trace = sampling.begin_request(self._clock)
-        ticket = Ticket(request, record)
+        ticket, is_write = Ticket(request, record), record.method not in READ_METHODS
+        self._batches.writes += is_write
         try:
             if not await self.requests.admit(ticket, headers, record.method):
                 reply = self._build_refusal(_record_shed(record), request.raw_path, headers, record)
@@ -213,6 +216,8 @@ class S3Server:
                 reply = await self._queue_and_reply(ticket, headers, body)
             else:
                 reply = await self._build_reply(request, headers, body, record)
+            if self._batches.has_formed():
+                await asyncio.sleep(0)
             if "origin" in headers:
                 reply = with_cors(self._objects, reply, bucket=record.bucket, method=request.method, headers=headers)
             keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
@@ -221,8 +226,13 @@ class S3Server:
             if record.operation == _LISTEN:  # it stays open, which is neither load nor latency
                 ticket.release_slot()
                 answered = self._clock.monotonic()
-            return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
+            outcome = await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
+            if self._batches.has_formed():
+                answered = answered or self._clock.monotonic()
+                await asyncio.sleep(0)
+            return outcome
         finally:
+            self._batches.writes -= is_write
             try:
                 record.bytes_in = body.received
                 seconds, waited = (answered or self._clock.monotonic()) - started, ticket.transfer.waited_seconds
@@ -366,6 +376,8 @@ class S3Server:
         request: Request,
         identity: Identity | None,
     ) -> Reply:
+        if self._batches.may_form():
+            await asyncio.sleep(0)
         identify = (
             self._authenticator.admit_anonymous if operation is Operation.STS else self._authenticator.authenticate
         )
@@ -376,16 +388,14 @@ class S3Server:
             identity = identity.with_headers(drop_empty_headers(identity.caller.facts.headers))
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
-            try:
-                await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
-            except Busy:
-                request.refused = True
-                raise
+            await self._check_rate(record, request)
         _check_head(head, operation)
         if operation not in _ADMITTED_BY_HANDLER:
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
             return await self._admit_reply(await self.other_regions.forward(home, head, body, record), record)
+        if self._batches.has_formed():
+            await asyncio.sleep(0)
         exchange = Exchange(
             head=head,
             operation=operation,
@@ -412,6 +422,13 @@ class S3Server:
                 raise
             raise redirect from error
         return await self._admit_reply(reply, record) if record.method == "GET" else reply
+
+    async def _check_rate(self, record: AccessRecord, request: Request) -> None:
+        try:
+            await (self._main_server or self).keep_rate(record.caller or f"from {grouped(record.sender.address)}")
+        except Busy:
+            request.refused = True
+            raise
 
     async def _admit_reply(self, reply: Reply, record: AccessRecord) -> Reply:
         """Counts a large GET reply against the transfer limit, and returns the reply.
