@@ -13,6 +13,7 @@ Source: XML 1.0, appendix F (detecting encodings); XML Schema part 2 (white spac
 from __future__ import annotations
 
 import codecs
+import inspect
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -173,6 +174,9 @@ class _TreeBuilder:
         self._open.append((element, []))
         if len(self._open) > DEPTH_MAX or self._count > ELEMENTS_MAX:
             raise malformed_xml_error("too deeply nested or too long")
+
+    # lxml inspects this method for each document, which would take longer than parsing a small one.
+    start.__signature__ = inspect.signature(start)  # type: ignore[attr-defined]
 
     def data(self, text: str) -> None:
         element, inside = self._open[-1]
