@@ -242,8 +242,7 @@ class Databases:
         self._loop = None
 
     def _machine(self, group: GroupId) -> SqliteMachine:
-        with self._lock:
-            machine = self._machines.get(group)
+        machine = self._machines.get(group)
         if machine is None:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         return machine

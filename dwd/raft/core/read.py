@@ -57,8 +57,7 @@ def read_index(state: State, read: ReadId) -> None:
 def get_sole_voter_index(state: State) -> LogIndex | None:
     """Returns the index that a round would confirm without any message, or None if the read needs a round."""
     is_established = state.role is Role.LEADER and state.commit >= state.term_start and not state.witness
-    halves = state.configurations.halves
-    is_sole = len(halves) == 1 and len(halves[0]) == 1 and state.replica in halves[0]
+    is_sole = state.configurations.halves == ((state.replica,),)
     return state.commit if is_established and is_sole else None
 
 
