@@ -156,7 +156,7 @@ def test_space_can_be_freed_when_the_disk_is_full_after_a_death(shard: Shard, mo
         raise NoSpace("test.disk", "the disk is full")
 
     shard.process.dies = "before"
-    monkeypatch.setattr(database, "write_position", refuse)
+    monkeypatch.setattr(database, "advance_position", refuse)
     with pytest.raises(NoSpace):
         shard.outcome(put("k"))
     assert shard.machine.checkpoint() == 2
