@@ -109,16 +109,14 @@ class Proposer:
     ) -> Receipt:
         """Proposes the command and returns its receipt.
 
-        Raises the error with which the group rejects the command, and whatever `Router.propose` raises. Raises Conflict
-        if a member may not support the command yet. WrongShard means that the shard was closed by a split or merge, and
-        did not apply the command.
+        Raises the group's refusal, whatever `Router.propose` raises, or Conflict if a member may not support the
+        command yet. WrongShard means that the shard was closed by a split or merge, and did not apply the command.
 
         `owner` returns the shard that now owns the command's key. If `group` closes while the outcome is unknown, the
         command is resent there. That shard has inherited the sessions, so it does not apply the command twice.
         `seen_version` is a version that the group has already reported to the caller as being in use.
         """
-        version = needed_version(command, once=once is not None)
-        if version > seen_version:
+        if (version := needed_version(command, once=once is not None)) > seen_version:
             require_version(command, self._known_to(group), once=once is not None)
         trash = await self._prepare(group, command, deadline)
         for _ in range(EXPIRED_RETRIES_MAX):
