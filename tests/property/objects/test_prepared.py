@@ -12,6 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from dwd.api.config import S3
 from dwd.base.errors import DwError
 from dwd.base.formats.classification import CLASSIFICATION, Classification, DataClass, Label, encode_classification
 from dwd.base.ids import GroupId, NodeId, RegionId, hex_id
@@ -23,6 +24,7 @@ from dwd.features.audit.recording.quota import Limit
 from dwd.features.audit.retention.guard import install_archive_guard
 from dwd.features.audit.wiring import install_audit_hook
 from dwd.features.compliance.classification.write_screen import WriteScreen
+from dwd.features.compliance.startup import COMPLIANCE, install_checks
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.records.commands import SetRecord
@@ -46,10 +48,10 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.prepared_hooks import skip_idle_hooks
 from dwd.objects.quotas import Quotas
 from dwd.objects.values import ObjectHeaders
+from tests.support.fakes.features import FakeContext
 from tests.support.fakes.meta_nodes import soon
 from tests.support.features.classification import start_restore
 from tests.unit.features.compliance.enforcement.conftest import clinic  # noqa: F401
-from tests.unit.features.compliance.enforcement.test_startup import context  # noqa: F401
 
 STEPS = 400
 ARCHIVE = "dwd-audit-one"
@@ -69,6 +71,13 @@ SETTINGS = {
 def build_policy(bucket, effect):
     statement = {"Effect": effect, "Principal": {"AWS": ["bob", "clinic"]}, "Action": "s3:GetObject"}
     return json.dumps({"Statement": [statement | {"Resource": f"arn:aws:s3:::{bucket}/*"}]}).encode()
+
+
+def install_compliance(node):
+    """Installs the checks as a daemon does, in front of the node's enforcer."""
+    loaded = SimpleNamespace(enforcer=SimpleNamespace(check=node.middleware.checks.pop(0)))
+    components = {S3: S3(), COMPLIANCE: loaded}
+    install_checks(FakeContext(components=components, meta=node.meta, clock=node.clock, middleware=node.middleware))
 
 
 class Changes:
@@ -213,7 +222,6 @@ class Answers:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.usefixtures("context")
 async def test_prepared_answers_equal_full_ones_after_every_change(clinic, seed):  # noqa: F811
     rng, view, middleware = random.Random(seed), clinic.meta.view, clinic.middleware
     changes = Changes(clinic, rng)
@@ -227,6 +235,7 @@ async def test_prepared_answers_equal_full_ones_after_every_change(clinic, seed)
     unwatched = SimpleNamespace(readers=clinic.meta._databases.readers, on_changed=lambda _: None)
     with install_audit_hook(middleware, clinic.trail, view, clinic.clock, lambda: Limit.NONE):
         install_archive_guard(middleware, view)
+        install_compliance(clinic)
         every_hook = copy(middleware)
         skip_idle_hooks(middleware, view)
         assert len(middleware.idle_hooks["lobby"]) == len(middleware.checks + middleware.demands)
