@@ -89,8 +89,9 @@ class _DeferredMember:
 def _compile_init(kind: type) -> object:
     """Returns the `__init__` of a frozen dataclass. To generate it, `dataclass` would compile two more methods."""
     scope: dict[str, Any] = {"__name__": kind.__module__, "__set__": object.__setattr__, "__factory__": _FROM_FACTORY}
-    positional, keywords, lines = ["__self__"], list[str](), list[str]()
-    for spec in (specs := fields(kind)):
+    specs, keywords, lines = fields(kind), list[str](), list[str]()
+    positional = [own := "__self__" if any(spec.name == "self" for spec in specs) else "self"]
+    for spec in specs:
         name = parameter = value = spec.name
         default = f"__default_{name}__"
         if spec.default_factory is not MISSING:
@@ -103,8 +104,8 @@ def _compile_init(kind: type) -> object:
             continue
         if spec.init:
             (keywords if spec.kw_only else positional).append(parameter)
-        lines.append(f"__set__(__self__, {name!r}, {value})")
-    lines.append("__self__.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
+        lines.append(f"__set__({own}, {name!r}, {value})")
+    lines.append(f"{own}.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
     parameters = ", ".join((*positional, "*", *keywords) if keywords else positional)
     exec(f"def __init__({parameters}): {'; '.join(lines)}", scope)  # noqa: S102 - it holds only the names of fields
     method = scope["__init__"]
