@@ -59,6 +59,8 @@ PARTIAL_BLOCK_SECONDS = 3_600.0
 """The longest wait before a partial block is written. An upload that stages no blocks would look abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
 """The most data that is hashed on the event loop. Passing so little to a thread would cost more than hashing it."""
+WHOLE_BYTES_MAX = HASH_INLINE_BYTES_MAX
+"""The largest body that is read whole before it is stored. It must fit into one block."""
 _PLAIN = metrics.counter(
     "dwd.objects.packed.plain", "Object bytes before compression or encryption", "By", needed_by=Audience.PLANNERS
 )
@@ -144,7 +146,7 @@ class Upload:
             await self._context.meta.space_waiter.recheck(check_space, refusal, self.deadline)
         length, self._verified_md5 = body.length, get_verified_md5(body)
         self._is_small = length is not None and length <= SMALL_UPLOAD_BYTES
-        if length is not None and length <= max(HASH_INLINE_BYTES_MAX, self._inline_bytes_max):
+        if length is not None and length <= max(WHOLE_BYTES_MAX, self._inline_bytes_max):
             return await self._store_whole(body)
         chunker, errors = Chunker(), list[BaseException]()
         try:

@@ -55,6 +55,7 @@ def run(seed: int, *, seconds: float = SECONDS, tell: Callable[[str], None] | No
     with (
         tempfile.TemporaryDirectory(prefix="dwd-failovers-", dir=MEMORY if MEMORY.is_dir() else None) as root,
         patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.objects.upload.WHOLE_BYTES_MAX", BLOCK_BYTES),
         patch("dwd.node.regions.webhooks"),
         # Readiness only words the plans, and needs devices.
         patch("dwd.regions.failover.readiness.ReadinessMonitor.describe", AsyncMock(return_value=[])),

@@ -56,6 +56,7 @@ def run(seed: int, *, seconds: float = SECONDS, tell: Callable[[str], None] | No
     with (
         tempfile.TemporaryDirectory(prefix="dwd-regions-", dir=MEMORY if MEMORY.is_dir() else None) as root,
         patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.objects.upload.WHOLE_BYTES_MAX", BLOCK_BYTES),
         patch("dwd.meta.core.shard.replication.feed.BLOCK_BYTES", BLOCK_BYTES),
         patch("dwd.meta.core.shard.replication.queries.PARCEL_BLOCKS_MAX", 2),
         patch("dwd.meta.core.shard.replication.read.STEP_ROWS", 5),

@@ -48,6 +48,7 @@ def run(seed: int, *, seconds: float = SECONDS) -> tuple[Report, History]:
     with (
         tempfile.TemporaryDirectory(prefix="dwd-strong-", dir=MEMORY if MEMORY.is_dir() else None) as root,
         patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.objects.upload.WHOLE_BYTES_MAX", BLOCK_BYTES),
         patch("dwd.regions.strong.core.decrees.VERDICTS_MAX", 4),
         patch("dwd.regions.strong.reader.NEWS_MAX", 2),
         patch("dwd.regions.strong.voter.NEWS_MAX", 2),

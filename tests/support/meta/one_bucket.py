@@ -97,5 +97,6 @@ def run_story(tmp_path: Path, story: Callable[[Store], Awaitable[None]]) -> None
     with (
         patch("tests.sim.regions.site.NodeRegions"),
         patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
+        patch("dwd.objects.upload.WHOLE_BYTES_MAX", BLOCK_BYTES),
     ):
         run_mortally(live())

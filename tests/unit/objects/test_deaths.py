@@ -134,6 +134,7 @@ async def test_nothing_is_lost_resurrected_or_leaked_when_a_node_dies_at_any_ste
     after: State,
 ) -> None:
     monkeypatch.setattr(upload, "Chunker", partial(Chunker, BLOCK))
+    monkeypatch.setattr(upload, "WHOLE_BYTES_MAX", BLOCK)
     monkeypatch.setattr(upload, "STAGE_EVERY_BLOCKS", 2)
     monkeypatch.setattr(uploads, "PART_BYTES_MIN", 1)
     monkeypatch.setattr(scanner, "PAGE", 1)
