@@ -10,6 +10,8 @@ K = TypeVar("K", bound=Hashable)
 
 CACHED_MAX = 10_000
 """The most entries in each cache. A full cache is cleared."""
+NAME_CHARACTERS_MAX = 256
+"""The longest name that a `PreparedCache` keeps. Clients that have not signed in may name buckets of any length."""
 
 
 class VersionedCache(Generic[A]):
@@ -46,6 +48,8 @@ class PreparedCache(dict[K, A]):
     def __missing__(self, key: K) -> A:
         version = self._version
         value = self._compute(key)
+        if isinstance(key, str) and len(key) > NAME_CHARACTERS_MAX:
+            return value
         if len(self) >= CACHED_MAX:
             self.clear()
         self[key] = value  # stored before the check, so that a change that begins after the check clears it

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import sys
 from unittest.mock import Mock
 
 import pytest
 
 from dwd.base.errors import Unavailable
+from dwd.blocks.placement.goals import GOAL
 from dwd.meta.core.control.state import Part
 from dwd.meta.versioned_cache import CACHED_MAX, PreparedCache
 from dwd.meta.view import ControlView
@@ -70,3 +72,12 @@ def test_error_is_not_kept():
     with pytest.raises(Unavailable):
         cache["a"]
     assert cache["a"] == "row"
+
+
+async def test_setting_lookup_does_not_keep_an_overlong_name_from_a_client(view_and_commit):
+    view, _ = view_and_commit
+    view.topology = lambda: Mock(setting=lambda _key: None)
+    name = "b" * 16_000
+    references = sys.getrefcount(name)
+    assert view.bucket_setting(GOAL, name) is GOAL.default
+    assert sys.getrefcount(name) == references
