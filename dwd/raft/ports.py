@@ -10,7 +10,7 @@ from enum import Enum
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, runtime_checkable
 
-from dwd.base.frozen import fast_dataclass, frozen
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
 from dwd.raft.core.types import Entry, HardState, SnapshotMeta
 
@@ -137,7 +137,7 @@ class CostlyEntries(Protocol):
         ...
 
 
-@fast_dataclass
+@frozen
 class LogWrite:
     """One group's part of a durable write to the node's shared log.
 
@@ -264,7 +264,7 @@ class CommandBatch(bytes):
         return batch
 
 
-@fast_dataclass
+@frozen
 class Applied:
     """The outcome of a proposal that has been committed, and applied on this node."""
 

@@ -29,7 +29,7 @@ from dataclasses import replace
 from enum import Enum
 
 from dwd.base.conflict_keys import CONFLICT_MARK, strip_conflict_suffixes
-from dwd.base.frozen import fast_dataclass, frozen
+from dwd.base.frozen import frozen
 from dwd.objects.access.acl import Acl, Grant, find_grant
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
@@ -105,7 +105,7 @@ class ObjectRules:
     acl: Acl = ()
 
 
-@fast_dataclass
+@frozen
 class Request:
     """A request to authorize.
 

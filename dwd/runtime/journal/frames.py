@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import InvariantViolation
-from dwd.base.frozen import fast_dataclass, frozen
+from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.runtime.files import Buffer
 
@@ -60,7 +60,7 @@ if FRAME_BYTES_MAX + BATCH_HEADER_BYTES + FRAME_HEADER_BYTES > BATCH_BYTES_MAX:
     raise InvariantViolation("a frame must fit a batch")
 
 
-@fast_dataclass
+@frozen
 class Frame:
     """One record, whose payload is the concatenated `pieces`. The caller defines `kind`, `group` and `replica`."""
 
@@ -70,7 +70,7 @@ class Frame:
     pieces: tuple[Buffer, ...]
 
 
-@fast_dataclass
+@frozen
 class Position:
     """The location and checksum of a frame's payload."""
 

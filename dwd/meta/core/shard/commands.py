@@ -69,7 +69,7 @@ class Imported:
     marker_headers: bytes = b""
 
 
-@fast_dataclass
+@frozen
 class PutObject:
     """Writes an object, and releases the data that it replaces.
 
@@ -147,7 +147,7 @@ class DropStaged:
     staged: int
 
 
-@fast_dataclass
+@frozen
 class DeleteObject:
     """Deletes an object, and leaves a tombstone in the change feed. Deleting a missing key succeeds.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from dwd.base.frozen import fast_dataclass, frozen
+from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.units import MIB
 from dwd.base.versions import CURRENT
@@ -33,7 +33,7 @@ FROM_THE_START = BlockId(b"")
 EVERY_BUCKET = ""
 
 
-@fast_dataclass
+@frozen
 class ObjectAnswer:
     """An object's row and the start of its data. `object` is None if there is no such object.
 
