@@ -13,8 +13,8 @@ from perf.peers.single_servers import Quickstart
 from tests.support.s3.second_servers import SecondServer
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-CALLS_MAX = {"put": 1_900, "get": 770}
-"""A PUT takes about 1,520 and a GET 700. On a slow machine, more background work falls into the PUTs."""
+CALLS_MAX = {"put": 1_700, "get": 660}
+"""A PUT takes about 1,350 and a GET 595. On a slow machine, more background work falls into the PUTs."""
 REQUESTS, ROUNDS = 200, 3
 BODY = bytes(range(256)) * 16
 
