@@ -107,7 +107,8 @@ def _compile_init(kind: type) -> object:
         lines.append(f"__set__({own}, {name!r}, {value})")
     lines.append(f"{own}.__post_init__()" if hasattr(kind, "__post_init__") else "pass")
     parameters = ", ".join((*positional, "*", *keywords) if keywords else positional)
-    exec(f"def __init__({parameters}): {'; '.join(lines)}", scope)  # noqa: S102 - it holds only the names of fields
+    # nosemgrep: eval - the text holds only the names of the fields that the class declares
+    exec(f"def __init__({parameters}): {'; '.join(lines)}", scope)  # noqa: S102 - as dataclasses does
     method = scope["__init__"]
     method.__qualname__ = f"{kind.__qualname__}.__init__"
     method.__annotations__ = {spec.name: spec.type for spec in specs if spec.init} | {"return": None}
