@@ -8,6 +8,7 @@ import gc
 import logging
 import os
 import signal
+import sys
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from typing import Any
@@ -126,3 +127,12 @@ def six(tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
             made.up()
         made.dwctl("settings", "set", *ANY_MACHINE_SQL, "--yes").good()
         yield made
+
+
+@pytest.fixture(autouse=True, scope="session")
+def ignore_finalizers_at_the_recursion_limit():
+    """Many tests parse deeply nested input. A collection at that depth leaves no stack for other tests' finalizers."""
+    report = sys.unraisablehook
+    sys.unraisablehook = lambda unraisable: None if unraisable.exc_type is RecursionError else report(unraisable)
+    yield
+    sys.unraisablehook = report
