@@ -110,6 +110,11 @@ class CopyTarget:
         return self._update.error or self._snapshot.error
 
     @property
+    def is_loading(self) -> bool:
+        """Whether the first attempt to read the device's manifest is running."""
+        return self.scope is None and self.error is None and self._update.is_running()
+
+    @property
     def is_being_updated(self) -> bool:
         return self.is_active and self._update.error is None
 

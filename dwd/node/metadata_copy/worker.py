@@ -240,6 +240,8 @@ class MetadataCopy:
         if len(current) >= COPIES:
             return current[:COPIES]
         keepers = [target for target in self._targets if target.is_active and target.scope is Scope.EVERYTHING]
+        if any(target.is_loading for target in self._targets):  # it may have a copy already
+            return keepers
         spare = [target for target in candidates if not target.is_active]
         is_opening = sum(target.scope is not None for target in self._targets) < len(self._context.settings.devices)
         wanted = COPIES

@@ -22,7 +22,7 @@ from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.core.versions import NEWEST
 from dwd.node.data_dir.paths import save_peers
 from dwd.node.metadata_copy import search, writer
-from dwd.node.metadata_copy.directory import CopyDirectory
+from dwd.node.metadata_copy.directory import Action, CopyDirectory
 from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
 from dwd.node.metadata_copy.worker import MetadataCopy
 from dwd.testing.faulty_files import FaultyFiles
@@ -101,6 +101,30 @@ async def test_nothing_is_copied_again_when_the_node_idles_compacts_or_restarts(
         assert (read_disks(node), node.copy.status.lag_seconds) == (stored, 0)
     assert node.list_snapshots() == snapshots
     await assert_restores(node)
+
+
+async def test_no_copy_is_begun_on_a_spare_disk_while_the_other_manifests_are_being_read(node, monkeypatch):
+    await run_and_add(node, "ann")
+    holders, answered, execute = node.list_current(), threading.Event(), CopyDirectory._execute
+    requests = []
+
+    def answer_late(directory, request):
+        if directory._device in holders:
+            answered.wait()
+        else:
+            requests.append(request)
+        return execute(directory, request)
+
+    monkeypatch.setattr(CopyDirectory, "_execute", answer_late)
+    async with node.run():
+        try:
+            await node.work_until(lambda: requests)
+            until = node.clock.monotonic() + 1
+            await node.work_until(lambda: node.clock.monotonic() > until)
+        finally:
+            answered.set()
+        await node.catch_up()
+    assert requests == [Action.LOAD]
 
 
 @pytest.mark.parametrize("reason", ["long log", "shrunk", "age"])
