@@ -31,7 +31,8 @@ from dwd.runtime.worker import Progress
 
 EXACT_COUNT_SECONDS = 20.0
 """How long a fenced region tries to count its loss exactly. It sends none of its changes meanwhile."""
-_UNTRACKED = frozenset({"geo.not_shared", "geo.resharded"})
+_RESHARDED = "geo.resharded"
+_UNTRACKED = frozenset({"geo.not_shared", _RESHARDED})
 _EXCHANGING = frozenset({RegionState.ACTIVE, RegionState.DRAINING})
 _log = structlog.get_logger("dwd.failover")
 
@@ -127,7 +128,7 @@ class AutoFailover:
                         return await self._counter.count(federation, record)
                     except DwError as error:
                         is_tracked = is_tracked and error.code not in _UNTRACKED
-                        if not error.retryable or error.code == UNKNOWN_METHOD:
+                        if error.code == UNKNOWN_METHOD or not (error.retryable or error.code == _RESHARDED):
                             raise
                     await asyncio.sleep(self.idle_seconds)
         except InvariantViolation:

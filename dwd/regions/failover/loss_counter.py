@@ -6,6 +6,7 @@ any of them.
 
 A change is lost if the target lacks it when asked, so no clocks are compared. The fenced region already receives
 changes, so a lost write that was since overwritten elsewhere is counted by its conflict record.
+If that happens during the count, the backlog lists the write a second time, so the count remembers what it has seen.
 
 Invariant: no node of the fenced region delivers a change before the count. One that has not learned of the failover
 sends the old epoch, which the target refuses. One that has, waits (`require_counted`). The epoch and the failover's
@@ -14,7 +15,9 @@ record are stored in one step, so no node knows one without the other.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 from typing import ClassVar
 
 from dwd.base.clock import Clock
@@ -34,6 +37,9 @@ from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.pending import iter_pending_pages
 from dwd.regions.replication.receiver import find_entries
 from dwd.regions.replication.shard_config import require_holders
+
+REMEMBERED_MAX = 250_000
+"""The most lost versions of one bucket that a count can recognize again. They take about 25 MB."""
 
 
 @frozen
@@ -61,28 +67,40 @@ class LossCounter:
         links.serve(AskReceived, self._serve_received)
 
     async def count(self, federation: Federation, record: Failover) -> Risk:
-        """Returns the exact loss. Raises the errors of `read_pending_page` and `Links.ask`."""
+        """Returns the exact loss, or an upper bound if a bucket has lost more than REMEMBERED_MAX versions.
+
+        Raises the errors of `read_pending_page` and `Links.ask`.
+        """
         target = federation.charter.region_by_number(record.target)
         operations = size = oldest_ms = newest_ms = 0
+        is_exact = True
         for row in self._meta.view.buckets():
             if target not in self._meta.view.replication(row.name).peers(federation):
                 continue
-            async for first_ms, last_ms, lost_bytes in self._iter_lost_versions(row.name, target, record):
-                operations, size = operations + 1, size + lost_bytes
+            counted: set[bytes] = set()
+            async for change, first_ms, last_ms in self._iter_lost_versions(row.name, target, record):
+                if (write := _identify_write(change)) in counted:
+                    continue
+                if len(counted) < REMEMBERED_MAX:
+                    counted.add(write)
+                else:
+                    is_exact = False
+                operations, size = operations + 1, size + change.size
                 oldest_ms, newest_ms = min(oldest_ms or first_ms, first_ms), max(newest_ms, last_ms)
         return Risk(
             operations=operations,
             bytes=size,
             rpo_ms=max(newest_ms - oldest_ms, 1) if operations else 0,
             is_measured=True,
-            is_exact=True,
+            is_exact=is_exact,
+            is_upper_bound=not is_exact,
             oldest_unix_ms=oldest_ms,
         )
 
     async def _iter_lost_versions(
         self, bucket: str, target: Region, record: Failover
-    ) -> AsyncIterator[tuple[int, int, int]]:
-        """Yields for each version the times of its first and last lost change, and the bytes that were lost."""
+    ) -> AsyncIterator[tuple[Sighting, int, int]]:
+        """Yields each version, with the bytes that were lost as its size, and the times of its first and last loss."""
         async for page in iter_pending_pages(self._meta, bucket, target.number, self._new_deadline):
             changes = [change for change in page if _is_client_change(change)]
             dots = await self._fetch_received(bucket, target, [change.slot for change in changes])
@@ -99,7 +117,8 @@ class LossCounter:
                 if lost:
                     # `since` dates an earlier change that was overwritten, unless the target has received that one.
                     earlier = [change.since] if stamp_ms(change.since) > stamp_ms(received) else []
-                    yield stamp_ms(min(lost + earlier)), stamp_ms(max(lost)), change.size if change.dot in lost else 0
+                    version = change if change.dot in lost else replace(change, size=0)
+                    yield version, stamp_ms(min(lost + earlier)), stamp_ms(max(lost))
 
     async def _fetch_received(self, bucket: str, target: Region, slots: Sequence[Slot]) -> dict[Slot, Stamp]:
         if not slots:
@@ -125,6 +144,11 @@ class LossCounter:
 def _is_client_change(change: Sighting) -> bool:
     """Returns whether clients made the change. That is untrue of drafts, and of the removal of a conflict record."""
     return not is_hidden_version(change.slot.name) or change.slot.name == conflict_version_id(change.dot)
+
+
+def _identify_write(change: Sighting) -> bytes:
+    """Returns a short ID of the write, which stays the same when it is edited or becomes a conflict record."""
+    return hashlib.blake2b(f"{change.dot} {change.slot.key}".encode(), digest_size=16).digest()
 
 
 def _make_null_slot(key: str) -> Slot:

@@ -1,0 +1,161 @@
+"""The count of a failover's loss, while changes arrive or a shard is split between two of its reads."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.base.failovers import LossBasis
+from dwd.base.ids import JobId, NodeId
+from dwd.base.versions import NULL_VERSION
+from dwd.cluster.sharding.resharder import Resharder
+from dwd.meta.core.control.commands import BeginResharding
+from dwd.meta.core.control.rows import shard_key
+from dwd.meta.core.shard.replication import anti_entropy
+from dwd.meta.core.shard.replication.queries import FindEntries, SurveyPending
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
+from dwd.regions.failover import loss_counter
+from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.replication.sender import Sender
+from tests.support.fakes.meta_group import SHARD
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, Site, World, federation
+from tests.support.fakes.waiting import until
+from tests.support.regions.failover import Run, charter, own
+
+pytestmark = pytest.mark.slow
+LOST = "abcde"
+EXACT = (LossBasis.EXACT, len(LOST), len(LOST))
+
+
+@pytest.fixture
+async def fenced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+    """Regions that send only when told to. eu is fenced, and has yet to count its writes of one byte to LOST."""
+    monkeypatch.setattr(anti_entropy, "PAGE_ROWS", 2)
+    monkeypatch.setattr(AutoFailover, "idle_seconds", 0.1)
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        eu.workers.pause(AutoFailover.name)
+        for site in world.sites:
+            site.workers.pause(Sender.name)
+        for key in LOST:
+            await eu.put(key, b"x")
+        await Run(us, "fence", region="eu").whole(force=True)
+        await until(lambda: own(eu).epoch == 2)
+        yield world
+
+
+def disturb(site: Site, kind: type, action: Callable[[int], Awaitable[None]], patch: pytest.MonkeyPatch) -> list[Any]:
+    """Runs `action` before each query of this kind, with the number of earlier ones. Returns the list of them."""
+    read_group, queries = site.meta.read_group, []
+
+    async def read(group: Any, query: Any, *, deadline: float) -> Any:
+        if isinstance(query, kind):
+            queries.append(query)
+            await action(len(queries) - 1)
+        return await read_group(group, query, deadline=deadline)
+
+    patch.setattr(site.meta, "read_group", read)
+    return queries
+
+
+async def replicate_write(world: World, key: str) -> None:
+    eu, us = world.sites
+    await us.put(key, b"from us")
+    replicator = us.parts.sender.make_replicator(eu.region, us.meta.view.bucket(BUCKET))
+    await replicator.send_version(Slot(key=key, name=NULL_VERSION))
+    assert await eu.get(key) == b"from us"
+
+
+async def split(site: Site, key: str) -> None:
+    meta, node = site.meta, NodeId(1)
+    begin = BeginResharding(job=JobId(1), parents=(SHARD,), cut=shard_key(BUCKET, key), voters=(node,))
+    await meta.control(begin, deadline=soon())
+    resharder = Resharder(node=node, host=site.node.groups.host, databases=meta._databases, meta=meta, clock=CLOCK)
+
+    async def advance() -> Any:
+        await meta.refresh_view(deadline=soon())
+        (change,) = meta.view.topology().shard_map.reshardings
+        await resharder._advance_voter(change)
+        return change
+
+    while not (change := await advance()).ready:
+        pass
+    await meta.shard(SHARD, CloseShard(resharding=change.id, voters=(node,)), deadline=soon())
+    while not (await advance()).published:
+        pass
+
+
+async def trim(site: Site) -> None:
+    for shard in site.meta.holders(BUCKET):
+        while (await site.meta.shard(shard, TrimShard(limit=100), deadline=soon())).more:
+            pass
+
+
+async def count(world: World) -> tuple[LossBasis, int, int]:
+    eu, us = world.sites
+    eu.workers.resume(AutoFailover.name)
+    await until(lambda: charter(us).failovers[0].is_risk_known)
+    record = charter(us).failovers[0]
+    return record.loss_basis, record.risk.operations, record.risk.bytes
+
+
+@pytest.mark.parametrize("page", range(4))
+async def test_writes_that_are_overwritten_during_the_count_are_counted_once(fenced, monkeypatch, page):
+    async def overwrite(number: int) -> None:
+        for key in LOST if number == page else ():
+            await replicate_write(fenced, key)
+
+    queries = disturb(fenced.sites[0], SurveyPending, overwrite, monkeypatch)
+    assert await count(fenced) == EXACT
+    assert len(queries) > page
+
+
+async def test_count_ends_although_a_write_arrives_before_every_page(fenced, monkeypatch):
+    disturb(fenced.sites[0], SurveyPending, lambda number: replicate_write(fenced, LOST[number % 5]), monkeypatch)
+    assert await count(fenced) == EXACT
+
+
+@pytest.mark.parametrize(("remembered", "expected"), [(5, EXACT), (4, (LossBasis.UPPER_BOUND, 6, 6))])
+async def test_count_of_more_versions_than_it_remembers_is_an_upper_bound(fenced, monkeypatch, remembered, expected):
+    async def overwrite(number: int) -> None:
+        for key in "ae" if number == 4 else ():
+            await replicate_write(fenced, key)
+
+    await replicate_write(fenced, "unrelated")  # fills the page of e, so that another page follows
+    monkeypatch.setattr(loss_counter, "REMEMBERED_MAX", remembered, raising=False)
+    disturb(fenced.sites[0], SurveyPending, overwrite, monkeypatch)
+    assert await count(fenced) == expected
+
+
+@pytest.mark.parametrize("page", [0, 2, 3])
+async def test_split_between_the_lookup_of_a_shard_and_its_read_restarts_the_count(fenced, monkeypatch, page):
+    eu = fenced.sites[0]
+
+    async def reshard(number: int) -> None:
+        if number == page:
+            await split(eu, "c")
+        elif number == page + 2:  # the previous read met a shard that still had its sibling's rows
+            await trim(eu)
+
+    disturb(eu, SurveyPending, reshard, monkeypatch)
+    assert await count(fenced) == EXACT
+    assert len(eu.meta.holders(BUCKET)) == 2
+
+
+@pytest.mark.parametrize("region", [0, 1])
+async def test_split_of_either_region_while_the_target_is_asked_restarts_the_count(fenced, monkeypatch, region):
+    site = fenced.sites[region]
+
+    async def reshard(number: int) -> None:
+        if number == 1:
+            await split(site, "c")
+            await trim(site)
+
+    disturb(fenced.sites[1], FindEntries, reshard, monkeypatch)
+    assert await count(fenced) == EXACT
+    assert len(site.meta.holders(BUCKET)) == 2
