@@ -30,8 +30,8 @@ STEP_SECONDS = 90.0
 def start_federation(folder: DevFolder, spec: FederationSpec, report: cluster.Report) -> dict[str, Any]:
     """Starts the federation, or completes an interrupted start, and clears all faults injected into its links.
 
-    The first start waits until the first region's access key has reached every region that stores data. Returns the
-    content of the federation's cluster.json.
+    The first start waits until the first region's access key has reached every region that stores data. Saves a
+    context for each region, and returns the content of the federation's cluster.json.
     """
     known = folder.federation.exists()
     plan = load_federation(folder) if known else plan_federation(folder, spec)
@@ -48,6 +48,9 @@ def start_federation(folder: DevFolder, spec: FederationSpec, report: cluster.Re
     if not folder.cluster.exists():  # afterwards, members and keys are the operator's to change
         _join_regions(folder, plan, report)
     document = _write_cluster_file(folder, plan)
+    for name in plan.regions:
+        if (saved := save_current_context(name, folder.region(name).cluster)) != name:
+            report(f"the context of region {name} is {saved}, because another cluster has the context {name}")
     save_current_context(folder.root.resolve().name, folder.cluster)
     return document
 

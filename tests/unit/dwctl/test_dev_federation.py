@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-from dwctl.dev import federation, processes
+from dwctl import context
+from dwctl.dev import cluster, federation, processes
 from dwctl.dev.federation_plan import RELAY, FederationSpec, parse_region_names, plan_federation
 from dwctl.dev.layout import DevFolder, load_plan, make_plan
 from dwctl.dev.selection import select_daemons
@@ -117,3 +118,24 @@ def test_no_federation_is_planned_over_a_cluster(tmp_path: Path) -> None:
     make_plan(DevFolder(root=tmp_path), nodes=1, profile="auto")
     with pytest.raises(InvalidArgument, match="already contains a cluster"):
         plan_federation(DevFolder(root=tmp_path), FederationSpec(regions=("eu", "us")))
+
+
+def test_each_region_gets_a_context_and_no_other_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "home"))
+    monkeypatch.setattr(federation, "start_relay", lambda _: None)
+    monkeypatch.setattr(federation, "_write_cluster_file", lambda *_: {})
+    monkeypatch.setattr(cluster, "start_planned_nodes", lambda *_: None)
+    made, spec, other = DevFolder(root=tmp_path / "data"), FederationSpec(regions=("eu", "us"), nodes=1), tmp_path / "o"
+    plan_federation(made, spec)
+    for path in (other, made.cluster, made.region("eu").cluster, made.region("us").cluster):
+        path.touch()
+    context.save_current_context("us", other)
+    messages: list[str] = []
+    federation.start_federation(made, spec, messages.append)
+    assert context.list_contexts() == {
+        "data": (str(made.cluster), True),
+        "eu": (str(made.region("eu").cluster), False),
+        "us": (str(other), False),
+        "us-2": (str(made.region("us").cluster), False),
+    }
+    assert "the context of region us is us-2" in messages[-1]
