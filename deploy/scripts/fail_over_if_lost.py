@@ -22,13 +22,12 @@ def dwctl(context: str, *words: str) -> Any:
 
 def holds(context: str, condition: str, within: str = "0s") -> bool:
     """Returns whether the condition is true. Raises if no node responds, because that is no reason to act."""
-    try:
-        dwctl(context, "wait", condition, "--timeout", within)
-    except subprocess.CalledProcessError as error:
-        if error.returncode != NOT_IN_TIME:
-            raise
-        return False
-    return True
+    command = ["dwctl", "wait", condition, "--timeout", within, "--context", context]
+    waited = subprocess.run(command, capture_output=True, text=True, check=False)
+    if waited.returncode not in {0, NOT_IN_TIME}:
+        sys.stderr.write(waited.stderr)
+        waited.check_returncode()
+    return waited.returncode == 0
 
 
 def main(region: str, other: str, patience: str = "2m") -> None:
