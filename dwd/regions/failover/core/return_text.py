@@ -39,7 +39,8 @@ def explain_early_end(state: Return, federation: Federation) -> str:
 def _describe_source(source: Source, federation: Federation, now_unix_ms: int) -> str:
     peer = federation.charter.region_by_number(source.region)
     if source.count is None:
-        return f"{peer.name} has not said what it has to send"
+        unanswered = f"{peer.name} has not said what it has to send"
+        return unanswered if source.is_owed or source.silent_unix_ms else f"it is asking {peer.name} for later changes"
     if not (arrears := source.count.arrears).operations:
         return f"its users, keys or buckets differ from those of {peer.name}"
     text = f"it lacks up to {counted(arrears.operations, 'change')} ({format_bytes(arrears.bytes)}) of {peer.name}"

@@ -156,7 +156,11 @@ def estimate_seconds(source: Source, now_unix_ms: int) -> float | None:
         return None
     if left < source.first_bytes and now_unix_ms > source.first_unix_ms:
         return left / (source.first_bytes - left) * (now_unix_ms - source.first_unix_ms) / 1000
-    return left / source.count.bytes_per_second if source.count.bytes_per_second else None
+    if not source.count.bytes_per_second:
+        return None
+    # The count falls only when a whole page of the feed has arrived, which takes long on a slow link.
+    seconds = left / source.count.bytes_per_second - _measure_ms(source.first_unix_ms, now_unix_ms) / 1000
+    return seconds if seconds > 0 else None
 
 
 def _update_source(source: Source, answer: PeerAnswer, now_unix_ms: int) -> Source:

@@ -167,6 +167,21 @@ def test_description_says_what_remains_and_how_to_override(state, ending):
     assert text.endswith("run `dwctl region undrain eu --force` in eu")
 
 
+@pytest.mark.parametrize(("seconds", "left"), [(0, 50), (38, 12), (51, None)])
+def test_estimate_runs_down_while_the_sender_has_acknowledged_nothing(seconds, left):
+    count = Count(mark=7, arrears=Arrears(operations=50, bytes=50_000), bytes_per_second=1_000)
+    limited = PeerAnswer(region=2, status=CURRENT, count=count)
+    (source,) = after((0, limited), (seconds, limited)).sources
+    assert returns.estimate_seconds(source, START + seconds * SECOND) == left
+
+
+def test_region_that_has_answered_is_not_called_silent_between_two_rounds():
+    eu, us = Region(number=1, name="eu"), Region(number=2, name="us")
+    federation = Federation(own=eu, charter=FederationConfig(identity="f", revision=1, regions=(eu, us)))
+    text = describe_return(after((0, answer(40)), (46, answer(0))), federation, START + 46 * SECOND)
+    assert "it is asking us for later changes" in text
+
+
 @pytest.mark.parametrize(("is_catching_up", "names"), [(False, ["us"]), (True, [])])
 def test_upgrade_sends_no_clients_to_a_region_that_is_catching_up(is_catching_up, names):
     eu, us = Region(number=1, name="eu"), Region(number=2, name="us")
