@@ -260,7 +260,8 @@ def test_strong_bucket_keeps_what_a_damaged_backup_or_a_customer_key_cannot_repl
         pack.unlink()
         if damaged:
             pack.write_bytes(damaged)
-        assert "repository." in str(world.dwctl(*undo, "--overwrite", "--yes"))
+        error = world.dwctl(*undo, "--overwrite", "--yes", json_out=False).err
+        assert "cannot be recovered, left alone: 2 ('large', 'secret')" in error
         jobs = world.dwctl("eu", "job", "list", "--all").good().json["jobs"]
         assert next(job["state"] for job in jobs if job["kind"] == "bucket.undo") == "failed"
         assert read_bucket(world, "eu", bucket) == read_bucket(world, "us", bucket) == attacked
