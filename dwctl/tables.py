@@ -53,6 +53,7 @@ COLOURS = {
     "finalized": "green",
     "firing": "red",
     "foreign writes": "red",
+    "overlap": "red",
     "healthy": "green",
     "high": "red",
     "idle": "green",

@@ -967,8 +967,8 @@ groups:
     labels:
       severity: warning
     annotations:
-      summary: Others wrote to the target of mirror {{ $labels.job_id }}
-      description: The target changed while the mirror was interrupted, for example because applications failed over. The bucket lacks those changes, and its own changes are not mirrored.
+      summary: Mirror {{ $labels.job_id }} has paused, because others use its target
+      description: The target changed while the mirror was interrupted, for example because applications failed over. Or another job of this cluster uses the target, and the two cannot share it. The bucket lacks those changes, and its own changes are not mirrored.
       command: dwctl job show {{ $labels.job_id }}
       runbook: docs/how-to/import.md#when-others-wrote-to-the-target
   - alert: JobFailed

@@ -1256,7 +1256,7 @@ COMMENTS = {
     'dwd.admin.v1.MirrorInfo.checked_unix_ms': 'When the last complete comparison with the target began.',
     'dwd.admin.v1.MirrorInfo.copied': 'The number of objects copied since the mirror started.',
     'dwd.admin.v1.MirrorInfo.foreign_writes': 'The number of objects that others changed in the target, for which the mirror paused.',
-    'dwd.admin.v1.MirrorInfo.health': 'One of "in sync" (as of checked_unix_ms), "incomplete", "foreign writes", or "unknown" while it cannot look.',
+    'dwd.admin.v1.MirrorInfo.health': 'One of "in sync" (as of checked_unix_ms), "incomplete", "foreign writes", "overlap" (with another job), or "unknown" while it cannot look.',
     'dwd.admin.v1.MirrorInfo.lag_seconds': 'How far the mirror may be behind its source, in seconds. Absent if it has never been in sync.',
     'dwd.admin.v1.MirrorInfo.next_unix_ms': 'The time of the next scan. 0 if a scan is running.',
     'dwd.admin.v1.MirrorInfo.objects': 'The number of objects found in the last scan.',

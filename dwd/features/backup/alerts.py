@@ -58,17 +58,23 @@ RULES = (
             build_gauge_signal("dwd.transfer.mirror.foreign_writes", "job_id", of_leader=True),
             Is.ABOVE,
             0,
-            "Objects that others changed: {value}",
+            "Conflicts in the target: {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="Others wrote to the target of mirror {job_id}",
-        meaning="The target changed while the mirror was interrupted, for example because applications failed over.",
+        summary="Mirror {job_id} has paused, because others use its target",
+        meaning=(
+            "The target changed while the mirror was interrupted, for example because applications failed over. "
+            "Or another job of this cluster uses the target, and the two cannot share it."
+        ),
         impact="The bucket lacks those changes, and its own changes are not mirrored.",
-        diagnosis="Read which objects changed, and the commands that keep or overwrite them.",
+        diagnosis="Read which objects changed or which job overlaps, and the commands to go on.",
         command="dwctl job show {job_id}",
-        mitigation="Import the changes and resume the mirror. To overwrite them, cancel it and start a new one.",
+        mitigation=(
+            "Import the changes and resume the mirror. To overwrite them, cancel it and start a new one. "
+            "Give one of two overlapping jobs another bucket or prefix."
+        ),
         runbook="docs/how-to/import.md#when-others-wrote-to-the-target",
     ),
     Rule(

@@ -3,7 +3,7 @@
 The job periodically copies the objects that differ, and then optionally deletes those that the source no longer has. It
 can copy into this cluster or out of it. It never ends by itself, and retries after any error. Meanwhile, the job's
 status shows the error, and the mirror's lag grows. An outward mirror pauses if others wrote to its target while it was
-interrupted (`foreign_writes`).
+interrupted (`foreign_writes`). Any mirror pauses if it cannot share its target with another job (`target_guard`).
 
 Invariants: a target object is deleted only if a fresh lookup shows that the source lacks its key. The object must also
 be unchanged since it was listed. Nothing is deleted while the source is empty, since that is usually a mistake.
@@ -23,6 +23,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.base.units import DAY_SECONDS, counted, format_duration
+from dwd.meta.core.control.commands import AskJob
+from dwd.meta.core.control.job_rows import JobWish
+from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -34,6 +37,7 @@ from dwd.objects.transfer.differences import Comparison, ObjectComparison
 from dwd.objects.transfer.foreign_writes import ForeignWriteCheck
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
 from dwd.objects.transfer.mirror_records import MirrorRecords
+from dwd.objects.transfer.reservations import OVERLAP
 from dwd.objects.transfer.size_estimate import count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep, empty_source_error
 from dwd.objects.transfer.version_differences import VersionComparison
@@ -205,13 +209,19 @@ class MirrorKind:
         """Runs one pass if it is due, and makes every error except LeaseLost retryable."""
         try:
             if (check := self._checks.get(job)) is not None and check.is_survey_due():
-                await check.survey(job, *await self._open_for_pass(spec, job.id), status)
+                await check.survey(job, *await self._open_and_clear_overlap(job, spec), status)
             return await self._run_pass(job, spec, status) if status.next_ms <= self._now() else status
         except LeaseLost:
             raise
         except DwError as error:
             if error.retryable:
                 raise
+            if error.code == OVERLAP and self._records is not None:
+                overlap = f"{error.message}; {error.hint}"
+                await self._records.update_findings(job.fence, lambda old: replace(old, overlap=overlap))
+                _log.warning("pausing a bucket mirror", job=job_name(job.id), error=error.message)
+                _ = await job.control(AskJob(job=job.id, wish=JobWish.PAUSE))
+                raise LeaseLost(FENCED, f"job {job_name(job.id)} is paused") from error
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
     async def _run_pass(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> MirrorStatus:
@@ -219,6 +229,8 @@ class MirrorKind:
             tally = status.tally.start_next_sweep() if status.began_ms else status.tally
             status = replace(status, tally=tally, began_ms=self._now(), next_ms=0)
         tally = await self._run_sweep(job, spec, status)
+        if spec.outward and tally.changed:  # a mirror under another address shows only once the target has objects
+            _ = await self._open_for_pass(spec, job.id)
         if check := self._checks.get(job):
             check.note_complete_pass(status.began_ms)
         if self._records is not None:
@@ -236,7 +248,7 @@ class MirrorKind:
             return encode_status(replace(status, tally=tally))
 
         prefix, rate = spec.between.prefix, self._places.rate(spec.between.rate)
-        source, target = await self._open_for_pass(spec, job.id)
+        source, target = await self._open_and_clear_overlap(job, spec)
         if spec.versions:
             options = VersionOptions(prefix=prefix, replaces_newer=True, deletes=spec.deletes)
             sides = await self._places.open_versions(spec.between)
@@ -259,6 +271,12 @@ class MirrorKind:
         if not spec.deletes:
             return tally
         return await prune_target(source, target, tally, prefix=prefix, alive=job.report, check=check)
+
+    async def _open_and_clear_overlap(self, job: RunningJob, spec: MirrorSpec) -> tuple[RemoteBucket, RemoteBucket]:
+        buckets = await self._open_for_pass(spec, job.id)
+        if self._records is not None:
+            await self._records.update_findings(job.fence, lambda old: replace(old, overlap=""))
+        return buckets
 
     async def _open_for_pass(self, spec: MirrorSpec, job: JobId) -> tuple[RemoteBucket, RemoteBucket]:
         """Opens the source, and the target without the keys that belong to other jobs."""

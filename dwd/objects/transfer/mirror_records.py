@@ -36,6 +36,8 @@ class Findings:
     foreign_keys: tuple[str, ...] = ()
     """The first few of them."""
     paused_ms: int = 0
+    overlap: str = ""
+    """If the mirror has paused because it cannot share its target with another job: with which, and what to do."""
 
 
 class MirrorRecords:

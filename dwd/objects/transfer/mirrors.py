@@ -28,6 +28,7 @@ class Health(StrEnum):
     IN_SYNC = "in sync"
     INCOMPLETE = "incomplete"
     FOREIGN_WRITES = "foreign writes"
+    OVERLAP = "overlap"
     UNKNOWN = "unknown"
     """The mirror has not finished a pass yet, or it cannot look at present."""
 
@@ -56,6 +57,8 @@ class Mirror:
 
     @property
     def health(self) -> Health:
+        if self.findings.overlap:
+            return Health.OVERLAP
         if self.findings.foreign:
             return Health.FOREIGN_WRITES
         if self.troubles:
@@ -64,8 +67,18 @@ class Mirror:
         is_surveying = self.job.blocker == SURVEYING
         return Health.IN_SYNC if is_working and self.following.in_step_ms and not is_surveying else Health.UNKNOWN
 
-    def describe_foreign_writes(self) -> str:
+    def describe_pause(self) -> str:
         """Describes why the mirror has paused, and the ways to go on. Returns an empty string if it has not."""
+        if not self.findings.overlap or self.job.state is not JobState.PAUSED:
+            return self.describe_foreign_writes()
+        job = job_name(self.job.job)
+        return (
+            f"a decision: {self.findings.overlap}. To move this mirror, run `dwctl job cancel {job}` and start a new "
+            f"one. To go on once the overlap has ended, run `dwctl job resume {job}`."
+        )
+
+    def describe_foreign_writes(self) -> str:
+        """Does what `describe_pause` does, for a pause that is due to foreign writes."""
         if not self.findings.foreign or self.job.state is not JobState.PAUSED:
             return ""
         job, pair = job_name(self.job.job), self.spec.between

@@ -1,7 +1,7 @@
-"""Keeps a mirror away from the data of this cluster's repositories, remote tiers, audit anchors and other mirrors.
+"""Keeps jobs away from the data of this cluster's repositories, remote tiers and audit anchors, and mirrors apart.
 
 A mirror that deletes is refused if its target overlaps any of these. Any other mirror may share a bucket with them, and
-fails only the keys that are theirs.
+fails only the keys that are theirs. So does an import or a copy. A job that cannot leave keys out is refused.
 
 Invariant: a running mirror neither writes nor deletes a reserved key, however the overlap came about. It can come about
 without a refusal if a remote gets another address, a repository is attached, or an older release started the mirror.
@@ -20,8 +20,9 @@ from functools import partial
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
+from dwd.objects.s3client.core.features import PROBE_NAME
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
-from dwd.objects.transfer.bucket_pair import BucketOpener, PrefixView
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView
 from dwd.objects.transfer.core.target_history import read_mark
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.mirror_job import MirrorSpec
@@ -48,7 +49,7 @@ _Sources = Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]]
 
 
 class TargetGuard:
-    """The `MirrorGuard` of a node. `list_reservations` reads the cluster's current reservations."""
+    """The `MirrorGuard` and `ImportGuard` of a node. `list_reservations` reads the cluster's current reservations."""
 
     def __init__(
         self,
@@ -85,6 +86,15 @@ class TargetGuard:
         return _GuardedTarget(
             target, reservations, partial(self._find_reservations, spec), partial(self._find_sources, spec, job)
         )
+
+    async def protect_import(self, pair: BucketPair, target: RemoteBucket, *, versions: bool = False) -> RemoteBucket:
+        """Returns the local target of an import or a copy. With `versions`, raises Conflict remote.overlap instead."""
+        spec = MirrorSpec(between=pair, outward=False, every_seconds=0, deletes=False, versions=versions)
+        reservations = await self._find_reservations(spec)
+        _check_versions(spec, reservations)
+        if not reservations:
+            return target
+        return _GuardedTarget(target, reservations, partial(self._find_reservations, spec), _find_no_sources)
 
     async def _find_sources(self, spec: MirrorSpec, job: JobId) -> _Sources:
         open_source = self._places.here if spec.outward else self._places.there
@@ -147,6 +157,7 @@ class TargetGuard:
         """Returns whether the targets of two outward mirrors list the same writes, and so are one bucket.
 
         An empty target proves nothing. If the other mirror's remote does not answer, its copies are looked for instead.
+        Mirrors of one source can make the same writes to two servers within a second, so they need more proof.
         """
         target = await self._places.there(spec.between)
         if not (before := await _list_writes(target, prefix)):
@@ -158,7 +169,23 @@ class TargetGuard:
             return spec.between.here != other.between.here and await self._has_copies_of(other, target, prefix)
         unchanged = before & await _list_writes(target, prefix)
         last_key = max(theirs, default=("",))[0]
-        return bool(unchanged & theirs) and all(key > last_key for key, *_ in unchanged - theirs)
+        if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
+            return False
+        return spec.between.here != other.between.here or await self._shares_uploads(other, target, prefix)
+
+    async def _shares_uploads(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
+        """Returns whether the other mirror's target knows an empty upload that is begun in this one, and aborted."""
+        key = f"{prefix}{PROBE_NAME}{0:016x}"
+        upload = await target.begin_upload(key)
+        try:
+            async with asyncio.timeout(PROBE_SECONDS):
+                _ = await (await self._places.there(other.between)).parts(key, upload)
+        except (DwError, TimeoutError):
+            return False
+        finally:
+            with suppress(DwError):  # credentials that may only write must not stop the mirror
+                await target.abort_upload(key, upload)
+        return True
 
     async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
         """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""
@@ -190,7 +217,7 @@ def check_against_mirrors(view: ControlView, wanted: Reservation, location: str)
 
 
 class _GuardedTarget(PrefixView):
-    """A mirror's target, which lists no reserved key, and refuses to change the keys of others.
+    """A job's target, which lists no reserved key, and refuses to change the keys of others.
 
     Earlier mirrors are looked for again after each listing. One under another address shows only once it has written.
     """
@@ -206,9 +233,13 @@ class _GuardedTarget(PrefixView):
         self._reservations, self._refresh, self._find_sources = reservations, refresh, find_sources
         self._sources: _Sources | None = None
         self._finding = asyncio.Lock()
+        self._refusal: Conflict | None = None
+        """Why an earlier mirror forbids any change. A sweep goes on past a failed write, but not a failed listing."""
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
         """Lists the keys that are not reserved. It jumps over a reserved prefix, which may hold millions."""
+        if self._refusal is not None:
+            raise self._refusal
         start: str | None = after
         while start is not None:
             listing, passed, start = self._whole.pages(prefix=prefix, after=start), start, None
@@ -261,8 +292,14 @@ class _GuardedTarget(PrefixView):
     async def _load_sources(self) -> _Sources:
         """Raises Conflict remote.overlap if an earlier mirror forbids any change."""
         async with self._finding:
+            if self._refusal is not None:
+                raise self._refusal.with_traceback(None)
             if self._sources is None:
-                self._sources = await self._find_sources()
+                try:
+                    self._sources = await self._find_sources()
+                except Conflict as error:
+                    self._refusal = error
+                    raise
             return self._sources
 
     def _find_owner(self, key: str) -> str | None:
@@ -274,8 +311,12 @@ class _GuardedTarget(PrefixView):
         return next((prefix + _LAST_CHARACTER for prefix in prefixes if key.startswith(prefix)), "")
 
 
+async def _find_no_sources() -> _Sources:
+    return {}
+
+
 def _check_versions(spec: MirrorSpec, reservations: Sequence[Reservation]) -> None:
-    """Raises Conflict remote.overlap for a mirror of versions, which cannot leave out the keys of others."""
+    """Raises Conflict remote.overlap for a copy of versions, which cannot leave out the keys of others."""
     for reservation in reservations:
         if spec.versions and not reservation.is_retired:
             raise make_overlap_error(_describe_target(spec), reservation.owner, hint="choose another bucket or prefix")
@@ -287,4 +328,4 @@ async def _list_writes(bucket: RemoteBucket, prefix: str) -> set[tuple[str, str,
 
 
 def _describe_target(spec: MirrorSpec) -> str:
-    return f"the mirror's target, {spec.between.url if spec.outward else f'bucket {spec.between.here}'},"
+    return f"the target, {spec.between.url if spec.outward else f'bucket {spec.between.here}'},"

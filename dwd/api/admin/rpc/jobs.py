@@ -170,7 +170,7 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
 def _explain_pause(context: AdminContext, row: JobRow) -> str:
     """Returns why a mirror has paused itself. Pausing clears the reason in the job's row."""
     is_paused_mirror = row.kind == MirrorKind.name and row.state is JobState.PAUSED
-    return read_mirror(context.meta.view, row).describe_foreign_writes() if is_paused_mirror else ""
+    return read_mirror(context.meta.view, row).describe_pause() if is_paused_mirror else ""
 
 
 def _read_time_left(row: JobRow) -> float | None:

@@ -120,7 +120,7 @@ def mirror_info(mirror: Mirror, now_ms: int) -> pb.MirrorInfo:
         copied_bytes=tally.copied_bytes,
         deleted=tally.deleted,
         troubles=mirror.troubles,
-        waits_for=mirror.describe_foreign_writes() or mirror.job.blocker,
+        waits_for=mirror.describe_pause() or mirror.job.blocker,
         health=mirror.health,
         checked_unix_ms=mirror.checked_ms,
         foreign_writes=mirror.findings.foreign,

@@ -62,7 +62,7 @@ def mirror_gauges(mirrors: Iterable[Mirror]) -> Values:
     for mirror in mirrors:
         labels = {"job_id": job_name(mirror.job.job)}
         yield gauges.MIRROR_FAILED, mirror.troubles, labels
-        yield gauges.MIRROR_FOREIGN_WRITES, mirror.findings.foreign, labels
+        yield gauges.MIRROR_FOREIGN_WRITES, max(mirror.findings.foreign, int(bool(mirror.findings.overlap))), labels
 
 
 @frozen

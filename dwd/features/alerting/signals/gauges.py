@@ -49,7 +49,10 @@ MIRROR_FAILED = gauge(
 )
 MIRROR_FOREIGN_WRITES = gauge(
     "dwd.transfer.mirror.foreign_writes",
-    "Objects that others changed in the target of a paused bucket mirror; reported by the control group leader",
+    (
+        "Objects that others changed in the target of a paused bucket mirror, and at least 1 if another job uses "
+        "that target; reported by the control group leader"
+    ),
     "{object}",
     labels=("job_id",),
     needed_by=Audience.ON_CALL,

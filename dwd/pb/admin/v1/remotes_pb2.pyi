@@ -336,7 +336,9 @@ class MirrorInfo(_message.Message):
     """The number of objects that could not be copied in the last scan."""
     waits_for: _builtins.str
     health: _builtins.str
-    """One of "in sync" (as of checked_unix_ms), "incomplete", "foreign writes", or "unknown" while it cannot look."""
+    """One of "in sync" (as of checked_unix_ms), "incomplete", "foreign writes", "overlap" (with another job), or
+    "unknown" while it cannot look.
+    """
     checked_unix_ms: _builtins.int
     """When the last complete comparison with the target began."""
     foreign_writes: _builtins.int

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -9,13 +10,16 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Conflict, Unavailable
+from dwd.features.alerting.signals.control import mirror_gauges
+from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.objects.transfer import target_guard
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.progress import SweepProgress
-from dwd.objects.transfer.mirror_job import prune_target, read_spec
+from dwd.objects.transfer.mirror_job import MirrorKind, prune_target, read_spec
 from dwd.objects.transfer.reservations import Reservation, is_same_server
 from dwd.objects.transfer.target_guard import TargetGuard
 from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.mirror_site import MirrorSite
 from tests.support.fakes.two_sides import TwoSides, fill, held
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst", "every": "600", "outward": "yes", "delete": "yes"}
@@ -155,3 +159,64 @@ def test_remotes_are_the_same_server_by_their_address():
         (first, second) for first in names for second in names if first < second and is_same_server(view, first, second)
     }
     assert pairs == {("aws", "ireland"), ("nas", "plain")}
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+async def test_mirrors_of_one_source_that_list_the_same_writes_need_not_share_a_server(monkeypatch, is_same):
+    sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
+    earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no"})
+    monkeypatch.setattr(
+        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+    )
+    await fill(sides.near, {"a": b"1"})
+    for target in (sides.far, elsewhere.far):
+        await copy(sides.near, target, "a")
+
+    async def open_remote(between):
+        return elsewhere.far if between.remote == "alias" and not is_same else sides.far
+
+    sides.there, sides.far.abort_upload = open_remote, AsyncMock(wraps=sides.far.abort_upload)
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
+        await build_guard(sides, []).protect(read_spec(ARGUMENTS), 2, sides.far)
+    sides.far.abort_upload.assert_awaited_once()
+
+
+@pytest.mark.parametrize("first_writer", ["earlier", "later"])
+async def test_later_mirror_pauses_and_alerts_in_the_pass_that_reveals_the_overlap(monkeypatch, first_writer):
+    site = MirrorSite(delete="yes")
+    await site.sides.open()
+    await site.write(site.source, {"ours": b"2"})
+    spec = read_spec(ARGUMENTS | {"remote": "alias", "here": "other"})
+    earlier = [SimpleNamespace(job=SimpleNamespace(job=0), spec=spec)]
+    monkeypatch.setattr(target_guard, "list_mirrors", lambda _: earlier)
+    site.kind = MirrorKind(site.sides, build_guard(site.sides, []), site.records)
+    if first_writer == "earlier":
+        await site.write(site.target, {"theirs": b"1"})
+
+    def count_alerts():
+        return {gauge.name: value for gauge, value, _ in mirror_gauges([site.status()])}[MIRROR_FOREIGN_WRITES.name]
+
+    for _ in range(2):
+        site.restart()
+        await site.run()
+        assert (site.is_paused, site.status().health, count_alerts()) == (True, "overlap", 1)
+        assert site.status().following.in_step_ms == 0
+    for words in ("overlaps the data of mirror j0", "`dwctl job cancel j0`", "`dwctl job resume j1`"):
+        assert words in site.status().describe_pause()
+    assert list(await held(site.target)) == ["theirs" if first_writer == "earlier" else "ours"]
+
+    earlier.clear()
+    site.restart()
+    await site.run()
+    assert (site.is_paused, site.status().health, count_alerts()) == (False, "in sync", 0)
+
+
+async def test_pass_ends_at_the_next_listing_once_an_earlier_mirror_shows(sides, monkeypatch):
+    earlier = []
+    monkeypatch.setattr(target_guard, "list_mirrors", lambda _: earlier)
+    target = await build_guard(sides, []).protect(read_spec(ARGUMENTS), 2, sides.far)
+    earlier.append(SimpleNamespace(job=SimpleNamespace(job=1), spec=read_spec(ARGUMENTS | {"here": "other"})))
+    with pytest.raises(Conflict, match="mirror j1"):
+        await fill(target, {"new": b""})
+    with pytest.raises(Conflict, match="mirror j1"):
+        await anext(target.pages())
