@@ -12,7 +12,7 @@ from dwd.base.errors import Busy, InvariantViolation
 from dwd.base.ids import JobId
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.state import Part
-from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, ReplacesObjects, RunningJob
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.view import WATCHED
 from dwd.runtime import lazy
@@ -113,14 +113,19 @@ class LazyJobKind:
     """A proxy that builds the real job kind when it is needed, and delegates `JobKind` and `Queued` calls to it."""
 
     def __init__(self, spec: JobSpec, context: FeatureContext) -> None:
-        self.name = spec.name
+        self.name, self._context = spec.name, context
         self._kind: Callable[[], Awaitable[JobKind]] = partial(_build_from_spec, spec, context)
 
     async def load(self) -> JobKind:
         return await self._kind()
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
-        return await (await self._kind()).plan(arguments, force=force)
+        """Plans the job. Without `force`, refuses one that would change the files of a repository, tier or anchor."""
+        kind = await self._kind()
+        plan = await kind.plan(arguments, force=force)
+        if not force and isinstance(kind, ReplacesObjects) and (location := kind.locate_changes(arguments)):
+            await (await lazy.load("dwd.api.admin.reservations:require_unreserved_keys"))(self._context, *location)
+        return plan
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         if isinstance(kind := await self._kind(), Queued):

@@ -199,3 +199,80 @@ def test_mirrors_to_one_bucket_are_recognized_under_another_address(site):
     assert f"mirror {job}" in site.refusal(*site.mirror("tardy", "twice", "--delete", remote="by-name"))
     assert site.run_first_pass(site.mirror("tardy", "twice", remote="by-name"))["troubles"] == 1
     assert site.contents("twice") == {"shared": b"early", "x": b"early", "y": b"tardy"}
+
+
+def test_later_of_two_deleting_mirrors_that_began_on_an_empty_target_pauses(site):
+    site.create("contested")
+    site.create("elder")
+    site.create("younger", "y")
+    job = site.run_first_pass(site.mirror("elder", "contested", "--delete"))["job"]
+    site.do(*site.mirror("younger", "contested", "--delete", remote="by-name"))
+
+    def find_paused():
+        return [
+            m for m in site.do("bucket", "mirrors")["mirrors"] if (m["source"], m["state"]) == ("younger", "paused")
+        ]
+
+    (mirror,) = until("the later mirror has paused", find_paused)
+    assert mirror["health"] == "overlap"
+    assert f"`dwctl job cancel {job}`" in mirror["waits_for"]
+    assert f"overlaps the data of mirror {job}" in str(site.do("job", "show", mirror["job"]))
+
+
+def set_up_repository(site, bucket):
+    site.do(*site.add_repo(bucket, f"by-name:{bucket}/own"))
+
+
+def set_up_tier(site, bucket):
+    site.do("storage-class", "set", "GLACIER", "--remote", f"by-name/{bucket}/own")
+    site.create("archived")
+    site.s3.put_object(Bucket="archived", Key="old", Body=os.urandom(300_000), StorageClass="GLACIER")
+
+
+def set_up_anchor(site, bucket):
+    site.do("audit", "anchor", "add", bucket, "--remote", f"by-name/{bucket}/own")
+    site.do("audit", "seal")
+
+
+@pytest.mark.parametrize(
+    ("owner", "set_up"),
+    [("backup repository", set_up_repository), ("remote tier", set_up_tier), ("audit anchor", set_up_anchor)],
+)
+def test_one_off_jobs_leave_the_files_of_others_in_a_local_bucket_alone(site, owner, set_up):
+    site.create(bucket := owner.replace(" ", "-"), ObjectLockEnabledForBucket=True)
+    set_up(site, bucket)
+    key = until("the owner has a file", lambda: [key for key in site.contents(bucket) if ".dwd-probe" not in key])[0]
+    content = site.contents(bucket)[key]
+    site.create(source := f"for-{bucket}", "free", key)
+    site.do(*site.add_repo(source, str(site.folder / source)))
+    site.do("backup", "policy", "set", source, "--repo", source, "--bucket", source)
+    site.do("backup", "run", source)
+
+    importing = ("bucket", "import", f"s3://{source}", bucket, "--remote", "cloud", "--replace-all", "--yes")
+    for command in (importing, ("job", "start", "bucket.copy", f"from={source}", f"to={bucket}", "--yes")):
+        ran = site.cluster.dwctl(*command)
+        assert site.contents(bucket)[key] == content
+        said = " ".join((ran.err + ran.out).split())
+        assert ran.code == 1, said
+        assert all(words in said for words in ("1 of 2 objects were not copied", key, owner)), said
+    assert site.contents(bucket)["free"] == source.encode()
+
+    trashed = site.s3.put_object(Bucket=bucket, Key="trashed", Body=b"1")["VersionId"]
+    site.s3.delete_object(Bucket=bucket, Key="trashed", VersionId=trashed)
+
+    def start(kind, *arguments):
+        return ("job", "start", kind, *arguments, "--yes")
+
+    for command in (
+        (*importing, "--versions"),
+        start("backup.restore", f"repo={source}", f"bucket={source}", f"to_bucket={bucket}", "overwrite=yes"),
+        start("bucket.undo", f"bucket={bucket}", "since=1m"),
+        start("trash.restore", f"bucket={bucket}", "replace=true"),
+        start("bucket.empty", f"bucket={bucket}"),
+        start("object.delete", f"bucket={bucket}", "prefix=own/"),
+    ):
+        assert owner in " ".join(site.refusal(*command).split())
+    site.do(*start("object.delete", f"bucket={bucket}", "prefix=free"))
+    site.do(*start("bucket.empty", f"bucket={bucket}"), "--force", "--dry-run")
+    assert site.run_first_pass(site.mirror(source, bucket))["troubles"] == 1
+    assert site.contents(bucket)[key] == content

@@ -7,7 +7,8 @@ from dwd.api.admin.points import RESERVATIONS
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, is_remote_tier, parse_remote_tier
 from dwd.blocks.placement.policies import class_remote_tier
-from dwd.objects.transfer.reservations import Reservation, is_reserved_in, make_overlap_error
+from dwd.objects.transfer.own_bucket import OwnBucket
+from dwd.objects.transfer.reservations import Reservation, find_local_files, is_reserved_in, make_overlap_error
 from dwd.objects.transfer.target_guard import check_against_mirrors
 
 
@@ -34,6 +35,18 @@ async def require_unreserved(context: AdminContext, wanted: Reservation, locatio
         if await is_reserved_in(existing, wanted.remote, wanted.bucket, context.meta.view, context.remotes):
             raise make_overlap_error(location, existing.owner)
     check_against_mirrors(context.meta.view, wanted, location)
+
+
+async def require_unreserved_keys(context: AdminContext, bucket: str, prefix: str) -> None:
+    """Raises Conflict remote.overlap if an owner keeps files under this prefix of a local bucket, or of any for ""."""
+    for existing in await list_reservations(context):
+        is_affected = bucket in {"", existing.bucket} and existing.overlaps(prefix)
+        if not is_affected or context.meta.view.bucket(existing.bucket) is None:
+            continue
+        local = OwnBucket(context.objects, context.clock, existing.bucket)
+        if await find_local_files(existing, local, context.remotes):
+            hint = "choose another bucket or prefix, or use `dwctl job start --force` to change those files too"
+            raise make_overlap_error(f"{existing.bucket}/{prefix}", existing.owner, hint=hint)
 
 
 def reserve_tier(context: AdminContext, tier: RemoteTier, *, is_retired: bool = False) -> Reservation:

@@ -83,6 +83,9 @@ class RestoreKind:
             details=str(created).encode(),
         )
 
+    def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
+        return (arguments["bucket"], arguments.get("prefix", "")) if parse_flag(arguments, "replace") else None
+
     async def run(self, job: RunningJob) -> None:
         selection = Selection(self._context.meta, self._context.clock, job.arguments, allows=_OWN_ARGUMENTS)
         progress = from_json(_Progress, job.cursor) if job.cursor else _Progress(await selection.read_shard_time(job))

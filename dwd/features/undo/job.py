@@ -100,6 +100,10 @@ class UndoKind:
         spec = parse_spec(arguments, self._sources.dr.clock.unix_ms() + SKEW_MS_MAX)
         return await plan_undo(self._sources, spec, force=force)
 
+    def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
+        spec = parse_spec(arguments, self._sources.dr.clock.unix_ms() + SKEW_MS_MAX)
+        return None if spec.check else (spec.bucket, spec.prefix)
+
     async def run(self, job: RunningJob) -> None:
         undo = _Undo(self._sources, self._senders, job)
         if job.step_name == BUCKET:

@@ -124,6 +124,15 @@ class Queued(Protocol):
 
 
 @runtime_checkable
+class ReplacesObjects(Protocol):
+    """A job kind that overwrites or deletes local objects, and cannot leave out those that belong to other jobs."""
+
+    def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
+        """Returns the bucket ("" for all) and the key prefix at risk, if any. `plan` has accepted the arguments."""
+        ...
+
+
+@runtime_checkable
 class KindProxy(Protocol):
     """A stand-in for a job kind that is built when it is first needed."""
 

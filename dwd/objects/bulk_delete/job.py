@@ -75,6 +75,10 @@ class EmptyingKind:
             details=str(bucket.created).encode(),
         )
 
+    def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
+        spec = read_spec(self.name, arguments)
+        return spec.bucket, spec.prefix
+
     async def run(self, job: RunningJob) -> None:
         """Deletes the objects. Raises Conflict emptying.locked if some versions cannot be deleted."""
         listing = self._make_listing(job.arguments)

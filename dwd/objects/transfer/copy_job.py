@@ -15,10 +15,11 @@ from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.core.names import BUCKET_NAME, NEW_KEY
-from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
-from dwd.objects.transfer.import_job import COPY, COUNT, sweep_until_equal
+from dwd.objects.transfer.import_job import COPY, COUNT, ImportGuard, sweep_until_equal
 from dwd.objects.transfer.size_estimate import count_all, count_first_pages
 from dwd.objects.transfer.sweep import Sweep
 
@@ -53,8 +54,8 @@ class CopyKind:
 
     name = "bucket.copy"
 
-    def __init__(self, places: BucketOpener) -> None:
-        self._places = places
+    def __init__(self, places: BucketOpener, guard: ImportGuard | None = None) -> None:
+        self._places, self._guard = places, guard
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         spec = parse_copy_spec(arguments)
@@ -97,14 +98,22 @@ class CopyKind:
     async def compare(self, arguments: Mapping[str, str], job: JobId) -> Comparison:  # noqa: ARG002 - has no records
         """Opens a comparison of the job's source and target as they are now. Keys lack the source's prefix."""
         spec = parse_copy_spec(arguments)
-        source, target = [await self._places.own(side.bucket, side.prefix) for side in (spec.source, spec.target)]
-        return ObjectComparison(source, target, prefix="", replaces_newer=True)
+        source = await self._places.own(spec.source.bucket, spec.source.prefix)
+        return ObjectComparison(source, await self._open_target(spec.target), prefix="", replaces_newer=True)
+
+    async def _open_target(self, location: Location) -> RemoteBucket:
+        """Opens the target without the keys that belong to other jobs."""
+        whole = await self._places.own(location.bucket)
+        if self._guard:
+            pair = BucketPair(remote="", there="", prefix=location.prefix, here=location.bucket)
+            whole = await self._guard.protect_import(pair, whole)
+        return PrefixView(whole, location.prefix) if location.prefix else whole
 
     async def _create_sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
         return Sweep(
             job,
             await self._places.own(spec.source.bucket, spec.source.prefix),
-            await self._places.own(spec.target.bucket, spec.target.prefix),
+            await self._open_target(spec.target),
             decode(job.cursor),
             replaces_newer=True,
             rate=self._places.rate(spec.rate),

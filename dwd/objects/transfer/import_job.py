@@ -23,11 +23,13 @@ With `delete` or `in_use`, the job succeeds only if its last sweep finds no chan
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
@@ -54,13 +56,23 @@ OLDER, ALL = "older", "all"
 """The values of `replace`, which selects the differing local objects that may be overwritten."""
 
 
+class ImportGuard(Protocol):
+    """Protects the data that other jobs of this cluster keep in the target of an import or a copy."""
+
+    async def protect_import(self, pair: BucketPair, target: RemoteBucket, *, versions: bool = False) -> RemoteBucket:
+        """Returns the target without the keys of others. With `versions`, raises Conflict if there are such keys."""
+        ...
+
+
 class ImportKind:
     """The job kind that copies a remote bucket's objects into a local bucket."""
 
     name = "bucket.import"
 
-    def __init__(self, places: BucketOpener, mirrors: MirrorRecords | None = None) -> None:
-        self._places, self._mirrors = places, mirrors
+    def __init__(
+        self, places: BucketOpener, mirrors: MirrorRecords | None = None, guard: ImportGuard | None = None
+    ) -> None:
+        self._places, self._mirrors, self._guard = places, mirrors, guard
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         pair, replaces_newer = self._parse_arguments(arguments)
@@ -75,6 +87,7 @@ class ImportKind:
         if read_flag(arguments, FOREIGN_WRITES):
             return await self._plan_foreign_writes(pair, versions=versions, replaces_newer=replaces_newer)
         if versions:
+            _ = await self._open_target(pair, versions=True)
             count = await count_versions(*await self._places.open_versions(pair), pair.prefix)
         else:
             count = await count_first_pages(await self._places.there(pair), pair.prefix)
@@ -139,7 +152,9 @@ class ImportKind:
         if read_flag(arguments, FOREIGN_WRITES):
             mirror = await require_paused_mirror(self._mirrors, pair)
             return ObjectComparison(target, source, prefix=pair.prefix, history=mirror.history)
-        return ObjectComparison(source, target, prefix=pair.prefix, replaces_newer=replaces_newer)
+        return ObjectComparison(
+            source, await self._open_target(pair), prefix=pair.prefix, replaces_newer=replaces_newer
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
@@ -170,15 +185,22 @@ class ImportKind:
             in_use=read_flag(arguments, IN_USE),
         )
 
+    async def _open_target(self, pair: BucketPair, *, versions: bool = False) -> RemoteBucket:
+        """Opens the local bucket without the keys that belong to other jobs."""
+        target = await self._places.here(pair)
+        return await self._guard.protect_import(pair, target, versions=versions) if self._guard else target
+
     async def _create_sweep(
         self, job: RunningJob, between: BucketPair, *, verifies: bool = False, only_aborts: bool = False
     ) -> Sweep:
         _, replaces_newer = self._parse_arguments(job.arguments)
-        if read_flag(job.arguments, VERSIONS):
+        versions = read_flag(job.arguments, VERSIONS)
+        target = await (self._places.here(between) if only_aborts else self._open_target(between, versions=versions))
+        if versions:
             options = self._build_version_options(job.arguments, verifies=verifies)
             sides = await self._places.open_versions(between)
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
-        buckets = await self._places.there(between), await self._places.here(between)
+        buckets = await self._places.there(between), target
         rate = self._places.rate(between.rate)
         if read_flag(job.arguments, FOREIGN_WRITES) and not only_aborts:
             mirror = await require_paused_mirror(self._mirrors, between)

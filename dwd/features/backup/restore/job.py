@@ -150,6 +150,11 @@ class RestoreKind:
         """
         await attempts.begin_attempt(self._dr, job, arguments)
 
+    def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
+        spec = parse_spec(arguments)
+        is_replacing = spec.overwrite and spec.versions is not VersionChoice.NONE and not spec.only_repairs
+        return (spec.target.bucket, spec.target.prefix) if is_replacing else None
+
     async def run(self, job: RunningJob) -> None:
         if job.step_name == GIVE_UP:
             await self._abandon(job)
