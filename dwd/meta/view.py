@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from bisect import bisect_right
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
@@ -17,11 +17,14 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.bucket_owners import list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, Classification, decode_classification
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
+from dwd.base.policy import Policy
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.base.settings.declaration import Setting
 from dwd.base.strong_buckets import Pact
-from dwd.meta.core.control import api_tokens, documents, keys, operators, quotas, read, remotes
+from dwd.meta.bucket_groups import BucketGroups
+from dwd.meta.change_journal import ChangeJournal, Changes
+from dwd.meta.core.control import api_tokens, bucket_names, documents, keys, operators, quotas, read, remotes
 from dwd.meta.core.control.commands import Holder, Quota
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import EventsAnswer, ListEvents
@@ -39,6 +42,7 @@ from dwd.meta.core.control.rows import (
     AccessKeyRow,
     ApiTokenRow,
     BucketRow,
+    BucketState,
     NamedKeyRow,
     RemoteRow,
     SettingRow,
@@ -58,6 +62,8 @@ K = TypeVar("K", bound=Hashable)
 
 WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
 """The parts of the control group that `watch` covers by default. Jobs are omitted because they change every second."""
+BUCKETS_A_TURN = 200
+"""The buckets that `iter_buckets` reads between two pauses for the event loop."""
 
 
 class ControlView:
@@ -72,6 +78,7 @@ class ControlView:
         self._versions = dict.fromkeys(Part, 0)
         self._prepared: list[tuple[frozenset[Part], PreparedCache[Any, Any]]] = []
         self._prepared_lock = threading.Lock()
+        self._journal = ChangeJournal()
         self._starts: tuple[Topology, list[bytes]] | None = None
         self._topology = self._prepare_whole(Part.TOPOLOGY, read.topology)
         self._jobs = self._prepare_whole(Part.JOBS, read.live_jobs)
@@ -88,7 +95,15 @@ class ControlView:
         self._records = VersionedCache[tuple[RecordRow, ...]]()
         self._single_records = VersionedCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
-        self._holders = VersionedCache[tuple[str, ...]]()
+        self._holders: dict[str, BucketGroups[bool]] = {}
+        self._by_policy = BucketGroups[Policy](
+            self.list_changes,
+            partial(self._read, bucket_names.group_by_policy),
+            lambda name: row.policy if (row := self._read(partial(read.bucket, name=name))) else None,
+        )
+        self._deleting = self._select_buckets(
+            lambda reader: tuple(row.name for row in read.list_deleting_buckets(reader)), _is_deleting
+        )
         self._quotas = VersionedCache[Quota]()
         self._federal_quotas = VersionedCache[Quota]()
         self._users = VersionedCache[UserRow | None]()
@@ -195,12 +210,20 @@ class ControlView:
         return self._read(lambda reader: events.list_events(reader, query))
 
     def buckets_with_document(self, kind: str) -> tuple[str, ...]:
-        """Returns the names of the buckets that have a configuration document of this kind."""
-        return self._holders.get(
-            kind,
-            self._versions[Part.BUCKETS],
-            lambda: self._read(lambda reader: documents.buckets_with_document(reader, kind)),
-        )
+        """Returns the names of the buckets that have a configuration document of this kind, in sorted order."""
+        if kind not in self._holders:
+            self._holders[kind] = self._select_buckets(
+                partial(documents.buckets_with_document, kind=kind),
+                lambda reader, name: kind in _read_documents(reader, name),
+            )
+        return self._holders[kind].get().get(True, ())
+
+    def buckets_by_policy(self) -> Mapping[Policy, tuple[str, ...]]:
+        """Returns the sorted names of the buckets with each storage policy. The policies lack the survival goal."""
+        return self._by_policy.get()
+
+    def count_buckets(self) -> int:
+        return sum(map(len, self.buckets_by_policy().values()))
 
     def quota(self, holder: Holder, name: str) -> Quota:
         """Returns a bucket's or user's quota in this region, or NO_QUOTA."""
@@ -228,20 +251,30 @@ class ControlView:
         return int((self._read(lambda reader: reader.row("SELECT log_index FROM position")) or (0,))[0])
 
     def buckets(self, owner: str = "") -> tuple[BucketRow, ...]:
-        """Returns all buckets, or those of one owner, sorted by name."""
+        """Returns all buckets, or those of one owner, sorted by name. It blocks, so prefer `iter_buckets`."""
         return tuple(row for page in self.bucket_pages(owner) for row in page)
 
-    def bucket_pages(self, owner: str = "") -> Iterator[tuple[BucketRow, ...]]:
+    async def iter_buckets(self, owner: str = "", *, after: str = "") -> AsyncIterator[BucketRow]:
+        """Yields the buckets in name order, and lets the event loop run other tasks after every few."""
+        for page in self.bucket_pages(owner, after=after, limit=BUCKETS_A_TURN):
+            for row in page:
+                yield row
+            await asyncio.sleep(0)
+
+    def bucket_pages(
+        self, owner: str = "", *, after: str = "", limit: int = read.PAGE_MAX
+    ) -> Iterator[tuple[BucketRow, ...]]:
         """Yields the buckets in pages, so that the caller can yield to the event loop between them."""
-        after, more = "", True
+        more = True
         while more:
-            page = self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after)))
+            page = self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after, limit=limit)))
             after, more = page.buckets[-1].name if page.buckets else "", page.more
             yield page.buckets
 
     def deleting_buckets(self) -> tuple[BucketRow, ...]:
         """Returns the buckets that are being deleted, sorted by name."""
-        return self._read(read.list_deleting_buckets)
+        rows = filter(None, map(self.bucket, self._deleting.get().get(True, ())))
+        return tuple(row for row in rows if row.state is BucketState.DELETING)
 
     def named_key(self, name: str) -> NamedKeyRow | None:
         return self.named_keys().get(name)
@@ -397,6 +430,15 @@ class ControlView:
         """Returns a number that rises whenever one of these parts changes in this copy."""
         return sum(map(self._versions.__getitem__, parts))
 
+    def list_changes(self, since: int | None) -> Changes:
+        """Returns the buckets, users and keys that changed after the `position` of an earlier result.
+
+        Call it before reading them. The result is incomplete for None, after a snapshot, after very many changes, and
+        after any change in a gateway worker. It covers every change that `revision` has shown.
+        """
+        with self._prepared_lock:
+            return self._journal.list_since(since)
+
     def prepare(self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
         """Returns a mapping that calls `compute` once for each key, and again only after one of `parts` has changed.
 
@@ -428,6 +470,15 @@ class ControlView:
     def _prepare_rows(self, part: Part, load: Callable[[Reader, str], A]) -> PreparedCache[str, A]:
         return self.prepare({part}, lambda name: self._read(lambda reader: load(reader, name)))
 
+    def _select_buckets(
+        self, list_all: Callable[[Reader], tuple[str, ...]], is_selected: Callable[[Reader, str], bool]
+    ) -> BucketGroups[bool]:
+        return BucketGroups[bool](
+            self.list_changes,
+            lambda: {True: self._read(list_all)},
+            lambda name: self._read(lambda reader: is_selected(reader, name)) or None,
+        )
+
     def _decode_classification(self, bucket: str) -> Classification:
         return decode_classification(self.documents(bucket).get(CLASSIFICATION, b""))
 
@@ -447,6 +498,7 @@ class ControlView:
                 self._versions[part] += 1
             for cache in outdated:
                 cache.end_change()
+            self._journal.record(parts)
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._schedule_notification, parts)
 
@@ -469,6 +521,11 @@ def _read_federation(reader: Reader) -> Federation | None:
 
 def _read_documents(reader: Reader, bucket: str) -> Mapping[str, bytes]:
     return {row.kind: row.document for row in documents.documents(reader, bucket).documents}
+
+
+def _is_deleting(reader: Reader, bucket: str) -> bool:
+    row = read.bucket(reader, bucket)
+    return row is not None and row.state is BucketState.DELETING
 
 
 def _require_ranges(topology: Topology) -> tuple[ShardRange, ...]:

@@ -22,6 +22,7 @@ import apsw
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ClusterId, GroupId, LogIndex, group_kind, stamp_ms
+from dwd.meta.change_journal import Name, Touched, list_names_in_rows
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.apply import AuditCommands, ControlCommands, Engine, ShardCommands
 from dwd.meta.core.control.state import Part
@@ -108,6 +109,8 @@ class SqliteMachine:
         self._vfs = vfs
         self._wal_bytes_max = wal_bytes_max
         self._on_changed = on_changed
+        self._changed_names: set[Name] = set()
+        """The buckets, users and keys whose rows have changed since `on_changed` was last called."""
         self._on_rest = on_rest
         self._versions = versions
         self._meter = meter if group_kind(group) == "shard" else None
@@ -176,12 +179,13 @@ class SqliteMachine:
             raise
         self._position = position
         self._update_stopped_time(entries)
+        has_new_schema = self._version != self._open.engine.version  # its changes to rows are not reported
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
         self._batch.clear()
         self._applying = None
-        self._notify_changes()
+        self._notify_changes(everything=has_new_schema)
         return outcomes
 
     def checkpoint(self) -> LogIndex | None:
@@ -323,6 +327,8 @@ class SqliteMachine:
         self._position = database.read_position(connection)
         self._version = database.read_version(connection)
         self._hasher = StateHasher(connection, group=self._group)
+        if self._group == CONTROL_GROUP and self._on_changed is not None:
+            self._hasher.on_rows = lambda rows: self._changed_names.update(list_names_in_rows(rows))
         self._hasher.load(self._position, version=self._version)
         self._opened = self._build_open_state(connection)
 
@@ -402,9 +408,13 @@ class SqliteMachine:
         control = self._open.control
         if control is None or self._on_changed is None:
             return
-        touched = frozenset(Part) if everything else frozenset(control.control.touched)
+        touched = Touched(control.control.touched)
+        touched.names = frozenset(self._changed_names)
         control.control.touched.clear()
-        if touched:
+        self._changed_names.clear()
+        if everything:
+            self._on_changed(frozenset(Part))
+        elif touched or touched.names:
             self._on_changed(touched)
 
 

@@ -85,6 +85,8 @@ class StateHasher:
         self._scanned: set[str] = set()
         self._corruption: str | None = None
         self.newest: StateHash | None = None
+        self.on_rows: Callable[[dict[str, list[Row]]], None] | None = None
+        """Is called with the removed rows by table, and again with the added ones, before they enter the sums."""
         connection.execute(_TABLES)
         connection.preupdate_hook(_make_preupdate_hook(self._removed_rows, self._added_rows))
 
@@ -190,6 +192,8 @@ class StateHasher:
     def settle(self) -> None:
         """Adds the buffered row changes to the sums. Call it often, to keep the buffers small."""
         for rows, sign in ((self._removed_rows, -1), (self._added_rows, 1)):
+            if self.on_rows is not None:
+                self.on_rows(rows)
             for table, changed in rows.items():
                 self._sums[table] = (self._sums.get(table, 0) + sign * rows_hash(changed)) % MODULUS
                 self._encoded.pop(table, None)
