@@ -5,24 +5,29 @@ from __future__ import annotations
 import asyncio
 import tempfile
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field, replace
 from functools import cache, partial
 from pathlib import Path
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError
+from dwd.base.errors import Busy, Corrupt, DwError
 from dwd.base.frozen import frozen
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP
 from dwd.base.machine import Fallback, Listener
 from dwd.base.units import KIB
 from dwd.base.user_files import read_keys
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.core.machine import Disk, Machine
+from dwd.meta.store.databases import get_group_directory, list_stored_groups
+from dwd.meta.store.generations import Generations
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import get_validity_period
 from dwd.runtime import libc, portable
 from dwd.runtime.config.installation import Installation
 from dwd.runtime.disk_probes import Probes
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.system_errors import Meaning, classify_errno
 
 LOOK_SECONDS = 3.0
@@ -59,6 +64,13 @@ class Examiner:
             fallbacks=fallbacks,
         )
 
+    async def measure_shards(self, groups: Path) -> int:
+        """Returns the size of the shards' databases in the directory, or 0 if the disk does not answer."""
+        try:
+            return await self.probes.run("shards", partial(_measure_shards, groups), seconds=LOOK_SECONDS)
+        except DwError:
+            return 0
+
     async def _probe_fallbacks(self) -> tuple[str, ...]:
         try:
             return await self.probes.run("fallbacks", self.installation.fallbacks, seconds=LOOK_SECONDS)
@@ -89,6 +101,15 @@ class Examiner:
 @per_node
 def examiner(context: FeatureContext) -> Examiner:
     return Examiner(context.get(Installation))
+
+
+def _measure_shards(root: Path) -> int:
+    files, size = OsFiles(), 0
+    for group in list_stored_groups(files, root) - {CONTROL_GROUP, AUDIT_GROUP}:
+        with suppress(Corrupt, FileNotFoundError):  # the replica is being replaced or removed
+            if path := Generations(get_group_directory(root, group), files).live():
+                size += path.stat().st_size
+    return size
 
 
 def _inspect_disk(path: Path, clock: Clock) -> Disk:

@@ -107,6 +107,19 @@ def disk(**changes: Any) -> Facts:
     return second("machines", disks=(LOG, replace(DISK, **changes)))
 
 
+def grown(metadata_bytes: int, *, used_bytes: int = GIB, **changes: Any) -> Facts:
+    """Has a million objects. Each device has space for ten times as much as GIB, and n2 has this much metadata."""
+    devices = tuple(replace(one, path="/a", used_bytes=used_bytes, usable_bytes=10 * GIB) for one in SOUND.devices)
+    return second("machines", sound(objects=1_000_000, devices=devices), metadata_bytes=metadata_bytes, **changes)
+
+
+def with_ssd(**changes: Any) -> Facts:
+    """The device of n2 is an SSD, and the others are hard disks."""
+    devices = tuple(replace(one, path="/a", is_rotating=one.node != "n2") for one in SOUND.devices)
+    facts = replace(disk(rotational=False, scheduler="none"), devices=devices)
+    return second("devices", facts, **changes)
+
+
 def sandbox(*missing: str) -> Facts:
     return second("machines", missing_sql_protections=missing)
 
@@ -260,6 +273,15 @@ FIRING = [
     ("silent-device", "critical", "/a: no answer", disk(error="no answer")),
     ("device-errors", "warning", "3 errors", second("devices", errors=3)),
     ("scrub-late", "warning", "started 20 days ago", second("devices", unscrubbed_days=20)),
+    (
+        "metadata-forecast",
+        "advice",
+        "about 4,900,000 more like them; the devices would then still have 25.5 GiB",
+        grown(10 * GIB),
+    ),
+    ("metadata-forecast", "advice", "would then still have 50 GiB free", grown(GIB, used_bytes=0)),
+    ("metadata-forecast", "warning", "/log has 50 GiB of metadata for 1,000,000 objects", grown(50 * GIB)),
+    ("mixed-disks", "warning", "4 hard disks (n1:/a, n3:/a, n4:/a and 1 more), and 1 SSD (n2:/a)", with_ssd()),
     ("no-redundancy", "warning", "bucket logs: profile none", sound(buckets=NONE)),
     ("no-redundancy", "warning", "needs 6", sound(buckets=(replace(SOUND.buckets[0], shortfall="needs 6 devices"),))),
     ("no-backup", "warning", "no backup policy", sound(backups=())),

@@ -55,8 +55,9 @@ async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) ->
 
 async def _dump_machine(context: FeatureContext) -> bytes:
     peers = choose_peers_to_probe(context, CALLED_MAX)
-    machine, errors, bulk_fallbacks = await asyncio.gather(
+    machine, metadata_bytes, errors, bulk_fallbacks = await asyncio.gather(
         examiner(context).examine(context.clock),
+        examiner(context).measure_shards(context.paths.groups),
         asyncio.gather(*(_ping_and_get_error(context, row) for row in peers)),
         _list_bulk_fallbacks(context),
     )
@@ -66,6 +67,7 @@ async def _dump_machine(context: FeatureContext) -> bytes:
         name_of(context, node): "" if route.via is None else name_of(context, route.via)
         for node, route in context.routes.detours().items()
     }
+    machine = replace(machine, metadata_bytes=metadata_bytes)
     for add in await MACHINE_FACTS.load_active(context):
         machine = add(context, machine)
     return to_json(

@@ -196,6 +196,10 @@ async def read_device_facts(context: FeatureContext) -> Addition:
             if device.fragments and device.scrub.began_unix_ms
             else 0.0,
             scrub_period_days=device.scrub.period_days,
+            path=device.path,
+            used_bytes=device.used_bytes,
+            usable_bytes=max(0, device.free_bytes - device.reserve_bytes),
+            is_rotating=device.scrub.rotating,
         )
         for device in serving
         if device.answered

@@ -9,11 +9,13 @@ from collections.abc import Iterable
 
 from dwd.base.frozen import frozen
 from dwd.features.diagnosis.core.check import Check, DoctorFinding, FeatureChecks, Severity
-from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, quorums, resources, security
+from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, quorums, resources, security, sizing
 from dwd.features.diagnosis.core.facts import Facts
 
 _BUILT_IN: tuple[Check, ...] = tuple(
-    check for module in (nodes, quorums, resources, disks, fast_paths, data, security) for check in module.CHECKS
+    check
+    for module in (nodes, quorums, resources, disks, sizing, fast_paths, data, security)
+    for check in module.CHECKS
 )
 FINDINGS_MAX = 100
 """The most findings that are kept for each check."""

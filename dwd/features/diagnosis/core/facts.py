@@ -65,6 +65,12 @@ class Device:
     """Days since the latest scrub started, or 0 if the device is empty."""
     scrub_period_days: float = 0.0
     """The scrub period of this device, or 0 if its node reports only the common one."""
+    path: str = ""
+    used_bytes: int = 0
+    """The size of the device's live fragments."""
+    usable_bytes: int = 0
+    """The free space that clients can use."""
+    is_rotating: bool = False
 
 
 @frozen

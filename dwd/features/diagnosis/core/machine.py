@@ -89,3 +89,5 @@ class Machine:
     bulk_fallbacks: tuple[BulkFallback, ...] = ()
     bulk_sockets_max: int = 0
     """The most bulk sockets that the node serves. It is 0 if they are off, or if the node's release is 1.3."""
+    metadata_bytes: int = 0
+    """The size of the databases of the node's shards, or 0 if it is unknown."""

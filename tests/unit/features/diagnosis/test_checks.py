@@ -34,6 +34,7 @@ from tests.support.features.diagnosis import (
     SOUND,
     certificate,
     disk,
+    grown,
     job,
     listener,
     process,
@@ -42,6 +43,7 @@ from tests.support.features.diagnosis import (
     sound,
     voters,
     with_copy,
+    with_ssd,
     zones,
 )
 
@@ -96,6 +98,11 @@ QUIET = [
     ("silent-device", second("devices", state="rebuilding")),
     ("device-errors", second("devices", state="failed", errors=3)),
     ("scrub-late", second("devices", unscrubbed_days=13)),
+    ("metadata-forecast", grown(4 * GIB)),
+    ("metadata-forecast", grown(MIB, used_bytes=0)),
+    ("metadata-forecast", grown(50 * GIB, disks=(LOG, replace(LOG, path="/a", holds_log=False)))),
+    ("mixed-disks", with_ssd(state="draining")),
+    ("mixed-disks", replace(with_ssd(), machines=disk(rotational=None).machines)),
     ("no-redundancy", sound(buckets=NONE, devices=SOUND.devices[:1])),
     ("no-backup", sound(backups=(), objects=0)),
     ("no-backup", sound(backups=(), missing={"backups": "no leader"})),
