@@ -12,17 +12,19 @@ from pathlib import Path
 import pytest
 
 from dwd.base.errors import DeadlineExceeded, NoSpace, StorageFailed
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.machine import Listener
 from dwd.base.units import MIB
 from dwd.features.diagnosis import benchmarks, system
 from dwd.features.diagnosis.api.bundle_files import format_stacks
 from dwd.features.diagnosis.core import normal
 from dwd.features.diagnosis.installation import Examiner
+from dwd.meta.store.databases import get_group_directory
 from dwd.net.pki.authority import create_authority
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.installation import Installation
 from dwd.runtime.disk_probes import Probes
-from tests.support.fakes.meta_group import CLUSTER
+from tests.support.fakes.meta_group import CLUSTER, Group
 
 
 class SlowClock:
@@ -180,3 +182,12 @@ async def test_stacks_reach_the_innermost_await_and_show_no_value() -> None:
     entry = next(one for one in text.split("\n\n") if one.startswith("2 x task"))
     assert entry.endswith("Event.wait")
     assert "hunter2" not in text
+
+
+async def test_size_of_the_metadata_counts_the_current_database_of_each_shard(tmp_path: Path) -> None:
+    groups = [Group(get_group_directory(tmp_path, number), number) for number in (CONTROL_GROUP, 1, 2)]
+    for group in groups:
+        group.close()
+    (groups[1].directory / "CURRENT").write_text("gen-00000009\n")
+    size = await Examiner(None).measure_shards(tmp_path)
+    assert size == next(groups[2].directory.glob("*/state.db")).stat().st_size > 0
