@@ -46,6 +46,7 @@ QUICK = {
     "exchange": "--count 500",
     "snapshot": "--mib 128 --seconds 3",
     "listing": "--keys 200_000",
+    "object_size": "--objects 500 --mib 512",
     "large_bucket": "measure --objects 50_000",
     "buckets": "--rounds 2 --keys 100_000 --seconds 3",
     "bulk": "--objects 30_000",
