@@ -44,7 +44,7 @@ def _is_period_set(values: Values) -> bool:
 YEARLY_BUDGET = Setting(
     name="scrub.yearly_budget",
     kind=OrWord(Size(least=TIB, most=10_000 * TIB), "unlimited"),
-    default=180 * TIB,
+    default=160 * TIB,
     per=Level.NODE,
     since=gates.SCRUB_LIMITS,
     affects=(

@@ -6,7 +6,7 @@ from dwd.base.daily_window import format_daily_window, parse_daily_window
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.settings.proposal import Texts
-from dwd.base.units import DAY_MS, HOUR_MS, TIB
+from dwd.base.units import DAY_MS, HOUR_MS
 from dwd.blocks.devices import scrubber
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import (
@@ -50,8 +50,8 @@ def scrub_for_a_year(settings, *, is_rotating=True, size=FULL_DISK):
 @pytest.mark.parametrize("tier", ["smb", "high-stakes"])
 def test_full_hard_disk_stays_within_the_budget_and_rests_by_default(tier):
     terabytes, passes, hours = scrub_for_a_year({"blocks.tier": tier})
-    assert terabytes <= (180 * TIB + FULL_DISK) / 1e12
-    assert passes >= 12
+    assert terabytes <= 180 + FULL_DISK / 1e12
+    assert passes >= 11
     assert len(hours) < 365 * 24 / 4
 
 
