@@ -113,6 +113,12 @@ def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str
 def _parse_versions(
     data: bytes, kinds: tuple[str, ...]
 ) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
+    if b"<ListBucketResult" in data[:200]:
+        raise Corrupt(
+            "remote.malformed_answer",
+            "the server does not list versions in S3's format",
+            hint="versions cannot be used on this server; Google Cloud Storage answers in this way",
+        )
     tree = yield from parse_response(data, "ListVersionsResult")
     decode: Callable[[str], str] = unquote_plus if find_child_text(tree, "EncodingType") == "url" else str
     listed = (

@@ -7,10 +7,12 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.errors import Conflict, DwError
+from dwd.objects.s3client.core.answers import read_versions
 from dwd.objects.s3client.core.requests import content_md5
 from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.values import Precondition
+from dwd.runtime.turns import run_in_steps
 from tests.contract.remote_bucket_contract import Given, code_of, content, md5
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
@@ -95,3 +97,10 @@ async def test_probe_deletes_its_versions_or_hides_them(status: int, deleted: li
     async with scripted([*stored, Scripted(status=status)], store=MemoryFeatures()) as (bucket, seen):
         await bucket.detect_features("")
     assert [one.target.partition("versionId=")[2] for one in seen if one.method == "DELETE"] == deleted
+
+
+async def test_error_names_the_cause_when_versions_are_listed_in_the_format_of_google() -> None:
+    """Source: "List objects" in the XML API of Google Cloud Storage."""
+    document = b'<?xml version="1.0"?><ListBucketResult xmlns="x"><Version><Key>k</Key></Version></ListBucketResult>'
+    with pytest.raises(DwError, match="does not list versions in S3's format"):
+        await run_in_steps(read_versions(document))
