@@ -73,6 +73,7 @@ QUICK = {
     "scale": "--quick",
     "self_test": "--objects 100_000",
     "sql_tables": "--rows 100_000",
+    "limits": "--quick",
 }
 """The arguments of the short forms. A benchmark without an entry runs with its defaults."""
 FULL = {

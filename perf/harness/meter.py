@@ -80,6 +80,14 @@ class Meter:
         for (file, _, name), (_, count, *_times) in profile.stats.items():
             calls[re.sub(r" at 0x[0-9a-f]+", "", name) if file == "~" else f"{_FOLDERS.sub('', file)}:{name}"] += count
 
+    @contextlib.contextmanager
+    def watch_holds(self) -> Iterator[Counter[str]]:
+        """Record the longest holds of one daemon's event loop inside, in ms of processor time by place in the code."""
+        holds_ms: Counter[str] = Counter()
+        self._order("holds")
+        yield holds_ms
+        holds_ms.update(self._order("stop"))
+
     def _moved_bytes(self) -> int:
         lines = (
             line.split() for pid in self._pids.values() for line in Path(f"/proc/{pid}/io").read_text().splitlines()

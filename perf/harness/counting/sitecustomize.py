@@ -1,7 +1,7 @@
 """Counts inside a daemon what its processor time does not tell. Python imports it where PYTHONPATH names this folder.
 
 It works on daemons of any tree, and costs nothing until it is told to count. On `SIGNAL` a daemon carries out the order
-in the folder that `FOLDER` names ("count", "profile" or "stop") and answers there with a JSON document.
+in the folder that `FOLDER` names ("count", "profile", "holds" or "stop") and answers there with a JSON document.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ import os
 import signal
 import sys
 import threading
+import time
+import traceback
 from collections import Counter
 from contextlib import ExitStack
 from importlib import import_module
@@ -27,6 +29,8 @@ OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_thread
 WATCH = "dwd.rpc.exchange.watch"
 """The former path, which older trees have too."""
 """Every message of an exchange passes its `StallWatch.write`, whether gRPC or a socket carries it."""
+TICK_SECONDS, SAMPLE_SECONDS = 0.005, 0.03
+FRAMES = 6
 _PR_SET_NAME = 15
 _NAME_BYTES = 15
 
@@ -44,7 +48,12 @@ class Counting:
         asyncio.get_running_loop().call_soon_threadsafe(self._obey)
 
     def _obey(self) -> None:
-        orders = {"count": self._count, "profile": self._profile, "stop": self._ending.close}
+        orders = {
+            "count": self._count,
+            "profile": self._profile,
+            "holds": self._watch_holds,
+            "stop": self._ending.close,
+        }
         orders[(self._folder / ORDER).read_text()]()
         unfinished = self._folder / f"{os.getpid()}.unfinished"
         unfinished.write_text(json.dumps(self._counts))
@@ -75,6 +84,43 @@ class Counting:
         profile = cProfile.Profile()
         self._ending.callback(profile.dump_stats, self._folder / f"{os.getpid()}.prof")
         self._ending.enter_context(profile)
+
+    def _watch_holds(self) -> None:
+        self._counts = Counter()
+        self._ending.callback(HoldWatch(self._counts).stop)
+
+
+class HoldWatch:
+    """Records the event loop's longest processor time between two turns of a timer, in ms by the place in the code.
+
+    A thread samples the place, so short holds have none.
+    """
+
+    def __init__(self, holds_ms: Counter[str]) -> None:
+        self._holds_ms, self._place = holds_ms, ""
+        self._loop_thread, self._stopped = threading.get_ident(), threading.Event()
+        self._clock = time.pthread_getcpuclockid(self._loop_thread)
+        self._ticked = time.clock_gettime(self._clock)
+        self._tick()
+        threading.Thread(target=self._sample, name="holds", daemon=True).start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        self._timer.cancel()
+
+    def _tick(self) -> None:
+        now = time.clock_gettime(self._clock)
+        self._holds_ms[self._place] = max(self._holds_ms[self._place], round(1000 * (now - self._ticked)))
+        self._ticked, self._place = now, ""
+        self._timer = asyncio.get_running_loop().call_later(TICK_SECONDS, self._tick)
+
+    def _sample(self) -> None:
+        while not self._stopped.wait(SAMPLE_SECONDS):
+            if time.clock_gettime(self._clock) - self._ticked > SAMPLE_SECONDS:
+                stack = traceback.walk_stack(sys._current_frames()[self._loop_thread])  # noqa: SLF001 - it is documented
+                places = [f"{frame.f_code.co_filename}:{line}" for frame, line in stack]
+                ours = [place.rpartition("/dwd/")[2] for place in places if "/dwd/" in place]
+                self._place = " < ".join(ours[:FRAMES])
 
 
 def statements() -> Counter[Any]:

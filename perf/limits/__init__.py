@@ -1,0 +1,1 @@
+"""Reaches each limit of docs/limits.md on a real store."""
