@@ -7,9 +7,9 @@ If the stored sums are missing or use another hash definition, they are recomput
 The two tables in which this module stores sums and checkpoints are not summed. Neither is the table `position`, whose
 fields go directly into the digest.
 
-A scan detects corrupt rows. It rehashes a table in key order, a few rows at a time between batches, to build a second
-sum. A change to a row that the scan has already passed updates both sums. So at the end of the table, the two sums
-match unless a row is corrupt.
+A scan detects corrupt rows. It rehashes a table in its stored order, a few rows at a time between batches, to build a
+second sum. A change to a row that the scan has already passed updates both sums. So at the end of the table, the two
+sums match unless a row is corrupt.
 """
 
 from __future__ import annotations
@@ -23,12 +23,13 @@ from typing import Any, LiteralString
 
 import apsw
 
-from dwd.base.errors import Corrupt, InvariantViolation
+from dwd.base.errors import Corrupt
 from dwd.base.ids import LogIndex
-from dwd.base.sql_text import placeholders, quote_identifier
+from dwd.base.sql_text import quote_identifier
 from dwd.meta.core.tx import Row
 from dwd.meta.store import database
 from dwd.meta.store.row_hash import DEFINITION, MODULUS, SUM_BYTES, rows_hash
+from dwd.meta.store.stored_order import StoredOrder
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.types import EMPTY_CONFIGURATION, SnapshotMeta
 from dwd.raft.ports import Scan, StateHash
@@ -56,13 +57,10 @@ _HEAD = struct.Struct(">QQQQQ")
 
 @dataclass(slots=True)
 class _Progress:
-    """The progress of a table scan. `places` are the primary key's column indexes; `last` is the last key read."""
+    """The progress of a table scan. `last` is the last row read."""
 
     table: str
-    places: tuple[int, ...]
-    first: LiteralString
-    """The SQL statement that reads the table's first rows. The statement in `next` continues after the key `last`."""
-    next: LiteralString
+    order: StoredOrder
     last: Row | None = None
     total: int = 0
 
@@ -221,36 +219,18 @@ class StateHasher:
             unscanned = sorted(set(self._read_schema()) - self._scanned)
             if not unscanned:
                 return self._finish_scan(position)
-            self._scan = self._start_table_scan(unscanned[0])
+            self._scan = _Progress(unscanned[0], StoredOrder(self._connection, unscanned[0]))
         scan: _Progress = self._scan
-        if scan.last is None:
-            rows = self._connection.execute(scan.first, (rows_max,)).fetchall()
-        else:
-            rows = self._connection.execute(scan.next, (*scan.last, rows_max)).fetchall()
+        rows = scan.order.read_page(self._connection, scan.last, rows_max)
         scan.total += rows_hash(rows)
         if len(rows) == rows_max:
-            scan.last = _extract_key(scan, rows[-1])
+            scan.last = rows[-1]
         else:
             if (scan.total - self._sums.get(scan.table, 0)) % MODULUS:
                 self._corruption = self._corruption or f"table {scan.table} has corrupt rows"
             self._scanned.add(scan.table)
             self._scan = None
         return Scan(finished=False, rows=len(rows))
-
-    def _start_table_scan(self, table: str) -> _Progress:
-        """Prepares the statements that scan a table in primary key order."""
-        columns = list(self._connection.execute("SELECT name, pk, cid FROM pragma_table_info(?)", (table,)))
-        keyed = sorted((place, name, cid) for name, place, cid in columns if place)
-        if not keyed:
-            raise InvariantViolation(f"table {table} has no primary key and cannot be scanned")
-        names = ", ".join(quote_identifier(name) for _, name, _ in keyed)
-        marks = placeholders(len(keyed))
-        return _Progress(
-            table=table,
-            places=tuple(cid for _, _, cid in keyed),
-            first=f"SELECT * FROM {quote_identifier(table)} ORDER BY {names} LIMIT ?",
-            next=f"SELECT * FROM {quote_identifier(table)} WHERE ({names}) > ({marks}) ORDER BY {names} LIMIT ?",
-        )
 
     def _finish_scan(self, position: SnapshotMeta) -> Scan:
         corruption, self._corruption = self._corruption, None
@@ -295,13 +275,9 @@ def _make_preupdate_hook(removed: dict[str, list[Row]], added: dict[str, list[Ro
     return collect
 
 
-def _extract_key(scan: _Progress, row: Row) -> Row:
-    return tuple(row[place] for place in scan.places)
-
-
 def _is_scanned(scan: _Progress, row: Row) -> bool:
-    """Returns whether the scan has passed the row's key. Text and blobs sort bytewise, as in SQLite."""
-    return scan.last is not None and _extract_key(scan, row) <= scan.last
+    """Returns whether the scan has passed the row's key."""
+    return scan.last is not None and not scan.order.is_after(row, scan.last)
 
 
 def _encode(name: str, total: int) -> bytes:
