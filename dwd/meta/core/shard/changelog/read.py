@@ -5,7 +5,8 @@ A hold is a backup's request that the shard retain its changelog, like a Postgre
 
 from __future__ import annotations
 
-from typing import assert_never
+from operator import itemgetter
+from typing import LiteralString, assert_never
 
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import Stamp
@@ -32,20 +33,19 @@ from dwd.meta.core.tx import INTEGER_MAX, Reader, Row
 
 IMAGES_BYTES_MAX = 1 * MIB
 _ITEM_BYTES = 128
-_RANGE = "bucket = ?1 AND key >= ?2 AND key < ?3"
-_NEXT = "(key > ?2 OR name > ?4) ORDER BY key, name LIMIT ?5"
 # Each row of `objects` stands for at least one version. So a page needs no more of them, even if all are passed over.
-_SCAN = f"""
-SELECT 0, 0, bucket, key, {NULL_VERSION} AS name, {schema.OF_OBJECTS}
-    FROM (SELECT * FROM objects WHERE {_RANGE} ORDER BY key LIMIT ?5 + 1) AS shown
-    WHERE (key > ?2 OR name > ?4) AND NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = shown.key)
-UNION ALL SELECT * FROM (
-    SELECT 0, 0, bucket, key, iif(is_null, {NULL_VERSION}, stamp) AS name, {schema.OF_VERSIONS}
-    FROM versions WHERE {_RANGE} AND {_NEXT})
-UNION ALL SELECT * FROM (
-    SELECT 0, 0, bucket, key, stamp AS name, {schema.OF_DISPLACED} FROM displaced WHERE {_RANGE} AND {_NEXT})
-ORDER BY key, name LIMIT ?5
+_UNVERSIONED = f"""
+SELECT 0, 0, bucket, key, {NULL_VERSION}, {schema.OF_OBJECTS}
+FROM (SELECT * FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3 ORDER BY key LIMIT ?5 + 1) AS shown
+WHERE (key > ?2 OR {NULL_VERSION} > ?4) AND NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = shown.key)
 """
+_VERSIONS = f"SELECT 0, 0, bucket, key, iif(is_null, {NULL_VERSION}, stamp), {schema.OF_VERSIONS} FROM versions"
+_DISPLACED = f"SELECT 0, 0, bucket, key, stamp, {schema.OF_DISPLACED} FROM displaced"
+_NULL_OF_KEY = f"{_VERSIONS} INDEXED BY versions_null WHERE bucket = ? AND key = ? AND is_null = 1"
+_OLDEST_OF_KEY = "WHERE bucket = ? AND key = ? AND stamp > ? ORDER BY stamp LIMIT ?"
+_LATER_KEYS = "WHERE bucket = ? AND key > ? AND key < ? ORDER BY key, stamp DESC LIMIT ?"
+_KEY, _NAME = 3, 4
+"""The positions of the key and the version ID in the rows of these statements."""
 _HISTORY = f"""
 SELECT number, stamp, bucket, key, version, {schema.IMAGE} FROM history
 WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL AND {bounds.INSIDE}
@@ -80,12 +80,40 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             prefix, limit = query.prefix.encode(), read_objects.cap_page_limit(query.limit)
             first, end = bounds.read_own_key_range(reader, query.bucket)
             key, version = max((prefix, 0), (first, 0), (query.after_key.encode(), query.after_version))
-            rows = list(reader.rows(_SCAN, (query.bucket, key, min(end, prefix_end(prefix)), version, limit + 1)))
+            rows = _scan_versions(reader, query.bucket, key, version, min(end, prefix_end(prefix)), limit + 1)
             return _build_page(reader, rows, limit)
         case HistoryPage():
             return _read_history(reader, query)
         case _:
             assert_never(query)
+
+
+def _scan_versions(reader: Reader, bucket: str, key: bytes, version: int, end: bytes, limit: int) -> list[Row]:
+    """Returns the first `limit` rows after (`key`, `version`) and before the key `end`, by key and then version ID.
+
+    The tables store a key's newest version first, which is the opposite order. So whole keys are read as they are
+    stored, and only the two keys at which a page may be cut are read from their oldest version.
+    """
+    if key >= end:
+        return []
+    rows = list(reader.rows(_UNVERSIONED, (bucket, key, end, version, limit)))
+    for select in (_VERSIONS, _DISPLACED):
+        rows += (own := _read_oldest(reader, select, bucket, key, version, limit))
+        room = max(0, limit - len(own))
+        later = list(reader.rows(f"{select} {_LATER_KEYS}", (bucket, key, end, room)))
+        if later and len(later) == room:
+            cut = later[-1][_KEY]
+            later = [row for row in later if row[_KEY] != cut]
+            later += _read_oldest(reader, select, bucket, cut, 0, room - len(later))
+        rows += later
+    return sorted(rows, key=itemgetter(_KEY, _NAME))[:limit]
+
+
+def _read_oldest(reader: Reader, select: LiteralString, bucket: str, key: bytes, after: int, limit: int) -> list[Row]:
+    """Returns the key's `limit` lowest version IDs above `after`, and perhaps a few more that follow them."""
+    null = reader.row(_NULL_OF_KEY, (bucket, key)) if select is _VERSIONS and after < NULL_VERSION else None
+    rows = reader.rows(f"{select} {_OLDEST_OF_KEY}", (bucket, key, after, limit + 1))  # one may be the null version
+    return [*([null] if null else ()), *(row for row in rows if row[_NAME] != NULL_VERSION)]
 
 
 def _list_holds(reader: Reader, query: GetHolds) -> HoldsAnswer:
