@@ -216,7 +216,9 @@ def select_version_row(reader: Reader, columns: LiteralString, bucket: str, key:
     if version == LATEST:
         return reader.row(f"{statement} ORDER BY stamp DESC LIMIT 1", (bucket, key))
     if version == NULL_VERSION:
-        return reader.row(f"{statement} AND is_null = 1", (bucket, key))
+        # Without the hint, SQLite searches the key's whole history.
+        null = "FROM versions INDEXED BY versions_null WHERE bucket = ? AND key = ? AND is_null = 1"
+        return reader.row(f"SELECT {columns} {null}", (bucket, key))
     return reader.row(f"{statement} AND stamp = ?", (bucket, key, version))
 
 

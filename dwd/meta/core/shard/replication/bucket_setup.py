@@ -27,11 +27,15 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, has_version
 
 _WALK = """
-SELECT key, stamp, is_null, size, etag FROM versions WHERE bucket = ?1 AND key >= ?2 AND (key > ?2 OR stamp < ?3)
+SELECT key, stamp, is_null, size, etag FROM versions WHERE bucket = ?1 AND key = ?2 AND stamp < ?3
+UNION ALL
+SELECT key, stamp, is_null, size, etag FROM versions WHERE bucket = ?1 AND key > ?2
 UNION ALL
 SELECT key, modified, NOT EXISTS (
-    SELECT 1 FROM versions WHERE bucket = ?1 AND key = objects.key AND stamp = modified AND NOT is_null
-), size, etag FROM objects WHERE bucket = ?1 AND key > ?2
+    SELECT 1 FROM versions WHERE bucket = ?1 AND key = shown.key AND stamp = modified AND NOT is_null
+), size, etag FROM (
+    SELECT key, modified, size, etag FROM objects WHERE bucket = ?1 AND key > ?2 ORDER BY key LIMIT ?4
+) AS shown
 ORDER BY 1, 2 DESC LIMIT ?4
 """
 _SENT = """

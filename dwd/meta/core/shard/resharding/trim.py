@@ -33,6 +33,12 @@ LOOKS_A_ROW = 8
 
 _OWN = OWN.format(bucket="bucket", key="key")
 _OWN_IN_ERA = OWN.format(bucket="(SELECT bucket FROM pacts WHERE pacts.era = walked.era)", key="key")
+_OUTSIDE = (
+    "bucket < (SELECT start_bucket FROM trimming)",
+    "bucket = (SELECT start_bucket FROM trimming) AND key < (SELECT start_key FROM trimming)",
+    "(bucket, key) >= (SELECT end_bucket, end_key FROM trimming)",
+)
+"""The ranges of the sibling's rows, in order. With `<` on a row value, SQLite would read all rows of the first key."""
 _CURSOR = ("after_1", "after_2", "after_3", "after_4")
 
 Remove = Callable[[Shard, Row, At], int]
@@ -58,10 +64,10 @@ class _Ends:
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         """Deletes about `budget` of the sibling's rows. Returns the rows touched, and whether more may remain."""
         work = 0
-        for outside in ("< (SELECT start_bucket, start_key", ">= (SELECT end_bucket, end_key"):
+        for outside in _OUTSIDE:
             statement = (
                 f"SELECT {self.primary_key}, {self.columns} FROM {self.table}"
-                f" WHERE (bucket, key) {outside} FROM trimming) ORDER BY bucket, key LIMIT ?"
+                f" WHERE {outside} ORDER BY bucket, key LIMIT ?"
             )
             for row in list(shard.tx.rows(statement, (budget,))):
                 work += 1 + self.remove(shard, row, at)
