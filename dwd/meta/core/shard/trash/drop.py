@@ -27,7 +27,14 @@ _BY_AGE = f"""
 SELECT {_COLUMNS} FROM trash INDEXED BY trash_removed WHERE bucket = ? AND created = ? AND removed <= ?
 AND key >= ? AND key < ? ORDER BY removed, key, stamp LIMIT ?
 """
-_STATES = f"SELECT {_COLUMNS} FROM trash WHERE bucket = ? AND key = ? AND created = ? AND is_null"
+_ONE = f"SELECT {_COLUMNS} FROM trash WHERE {schema.ONE} AND removed <= ?"
+_STATES = f"SELECT {_COLUMNS} FROM (SELECT * {schema.NEWEST_OF_KEY}) WHERE is_null"
+_OLDEST_BUCKETS = """
+SELECT bucket, created FROM trash_totals AS total WHERE ?1 IN (0, created) ORDER BY (
+    SELECT removed FROM trash INDEXED BY trash_removed WHERE bucket = total.bucket AND created = total.created AND {own}
+    ORDER BY removed LIMIT 1
+) NULLS LAST, bucket, created LIMIT ?2
+"""
 
 
 class _Entry(NamedTuple):
@@ -72,6 +79,9 @@ def thin_crowded_keys(shard: Shard, at: At) -> None:
 def _select_by_key(shard: Shard, command: DropTrash) -> list[_Entry]:
     keys = read_key_range(shard.tx, command.bucket, command.prefix, exact=command.exact or command.entry is not None)
     stamps = (command.entry.modified, command.entry.removed) if command.entry else (0, 0)
+    if command.created and all(stamps) and keys[0] < keys[1]:
+        rows = shard.tx.rows(_ONE, (command.bucket, keys[0], command.created, *stamps, command.through))
+        return list(map(_Entry._make, rows))
     values = (command.bucket, *keys, command.created, command.through, *stamps, DROPPED_MAX + 1)
     return list(map(_Entry._make, shard.tx.rows(_BY_KEY, values)))
 
@@ -86,8 +96,12 @@ def _iter_oldest(shard: Shard, command: DropTrash) -> Iterator[_Entry]:
             limit = READ_AT_ONCE
 
     shard.trash.flush()
-    statement = "SELECT bucket, created FROM trash_totals WHERE ? IN ('', bucket) AND ? IN (0, created) ORDER BY 1, 2"
-    buckets = list(shard.tx.rows(statement, (command.bucket, command.created)))
+    if command.bucket:
+        statement = "SELECT bucket, created FROM trash_totals WHERE bucket = ? AND ? IN (0, created)"
+        buckets = sorted(shard.tx.rows(statement, (command.bucket, command.created)))
+    else:  # one command reaches no more buckets than entries
+        statement = _OLDEST_BUCKETS.format(own=bounds.own_rows_sql(shard.tx))
+        buckets = sorted(shard.tx.rows(statement, (command.created, DROPPED_MAX + 1)))
     return iter(heapq.merge(*(iter_bucket(*bucket) for bucket in buckets), key=attrgetter("removed")))
 
 

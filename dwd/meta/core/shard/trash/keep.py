@@ -15,7 +15,7 @@ from dwd.meta.core.shard import blocks, drain, extents
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, DeleteVersion, DeleteVersions, ExpireVersions
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.shard.trash import thinning
+from dwd.meta.core.shard.trash import schema, thinning
 from dwd.meta.core.shard.trash.commands import Cause
 from dwd.meta.core.tx import At
 
@@ -24,7 +24,7 @@ ROW_BYTES = 256
 COPIES_MAX = 64
 """Data with more references than this never counts as space that the trash can free."""
 _CONTENT = "size, inline_id, inline_bytes, blocks, manifest, headers, etag, checksum, part_count, sealing, changed"
-_STATES = "(SELECT count(*) FROM trash WHERE bucket = ?1 AND key = ?2 AND created = ?3 AND is_null)"
+_STATES = f"(SELECT count(*) FROM (SELECT is_null {schema.NEWEST_OF_KEY}) WHERE is_null)"
 _OF_OBJECTS = f"SELECT {_STATES}, modified, {_CONTENT}, 1, 0, 0, 0, 0 FROM objects WHERE bucket = ?1 AND key = ?2"
 _OF_VERSIONS = (
     f"SELECT iif(is_null, {_STATES}, 0), stamp, {_CONTENT}, is_null, marker, lock_mode, lock_until, held"

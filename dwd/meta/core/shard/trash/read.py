@@ -30,9 +30,13 @@ SCANNED_MAX = 20_000
 PAGE_BYTES = 512 * KIB
 _START = TrashCursor(key="", entry=TrashId(modified=END_OF_TIME, removed=END_OF_TIME))
 _COLUMNS = f"{objects.VERSION_COLUMNS}, removed, cause, user, access_key, restored"
-_BY_KEY = f"""
-SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND +created = ?2 AND key >= max(?3, ?6) AND key < ?4
-AND (key > ?6 OR (stamp, removed) < (?7, ?8)) ORDER BY key, created, stamp DESC, removed DESC
+_REST_OF_KEY = f"""
+SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND created = ?2 AND key = ?6 AND ?6 >= ?3 AND ?6 < ?4
+AND stamp <= ?7 AND (stamp < ?7 OR removed < ?8) ORDER BY stamp DESC, removed DESC
+"""
+_LATER_KEYS = f"""
+SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND +created = ?2 AND key >= ?3 AND key < ?4
+ORDER BY key, created, stamp DESC, removed DESC
 """
 _BY_TIME = f"""
 SELECT {_COLUMNS}, key >= ?3 AND key < ?4 FROM trash INDEXED BY trash_removed WHERE bucket = ?1 AND created = ?2
@@ -62,13 +66,9 @@ def read_key_range(reader: Reader, bucket: str, prefix: str, *, exact: bool) -> 
 def _list_entries(reader: Reader, query: ListTrash) -> TrashPage:
     if not schema.is_supported(reader):
         return TrashPage(entries=())
-    first, end = read_key_range(reader, query.bucket, query.prefix, exact=query.exact)
-    first, after = max(first, query.after_key.encode() + b"\0"), query.after or _START
-    cursor = (after.key.encode(), after.entry.modified, after.entry.removed)
-    values = (query.bucket, query.created, first, end, query.since, *cursor)
     entries, size, limit = list[TrashEntry](), 0, max(1, min(query.limit, QUERY_PAGE_MAX))
     previous: Row = ()
-    for scanned, row in enumerate(reader.rows(_BY_TIME if query.by_time else _BY_KEY, values)):
+    for scanned, row in enumerate(_iter_rows(reader, query)):
         is_selected = row[-1]
         if scanned == SCANNED_MAX or (is_selected and (len(entries) == limit or size > PAGE_BYTES)):
             return TrashPage(entries=tuple(entries), next=_decode_entry(previous).cursor)
@@ -77,6 +77,19 @@ def _list_entries(reader: Reader, query: ListTrash) -> TrashPage:
             size += objects.listing_entry_size(row)
         previous = row
     return TrashPage(entries=tuple(entries))
+
+
+def _iter_rows(reader: Reader, query: ListTrash) -> Iterator[Row]:
+    """Yields the entries after the query's cursor. The last column says whether the query selects the entry."""
+    first, end = read_key_range(reader, query.bucket, query.prefix, exact=query.exact)
+    first, after = max(first, query.after_key.encode() + b"\0"), query.after or _START
+    key = after.key.encode()
+    values = (query.bucket, query.created, first, end, query.since, key, after.entry.modified, after.entry.removed)
+    if query.by_time:
+        yield from reader.rows(_BY_TIME, values)
+    else:
+        yield from reader.rows(_REST_OF_KEY, values)
+        yield from reader.rows(_LATER_KEYS, (query.bucket, query.created, max(first, key + b"\0"), end, query.since))
 
 
 def _decode_entry(row: Row) -> TrashEntry:

@@ -5,12 +5,17 @@ from __future__ import annotations
 from dwd.base import gates
 from dwd.base.migrations import Scope
 from dwd.meta.core.migrations.migration import Migration
+from dwd.meta.core.shard.trash import thinning
 from dwd.meta.core.tx import Reader, has_version
 
 TABLES = ("trash", "trash_totals", "trash_gaps")
 PRIMARY_KEY = "bucket, key, created, stamp, removed"
 ONE = "bucket = ? AND key = ? AND created = ? AND stamp = ? AND removed = ?"
 WEIGHTS = "size, block_bytes, meta_bytes"
+NEWEST_OF_KEY = (
+    "FROM trash WHERE bucket = ?1 AND key = ?2 AND created = ?3"
+    f" ORDER BY stamp DESC, removed DESC LIMIT {thinning.EXAMINED_MAX}"
+)
 
 _TRASH = """
 CREATE TABLE trash (

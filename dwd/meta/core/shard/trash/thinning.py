@@ -1,7 +1,7 @@
 """Chooses the states that an often rewritten key gives up. Replicas must agree, so a change needs a new version.
 
 Invariants:
-* a key has fewer than WRITERS_MAX + 2 * OTHERS_KEPT states;
+* a key has fewer than WRITERS_MAX + 2 * OTHERS_KEPT states among its newest EXAMINED_MAX entries;
 * the state before a writer's first change stays, for the first WRITERS_MAX writers.
 """
 
@@ -12,6 +12,8 @@ from collections.abc import Hashable, Sequence
 WRITERS_MAX = 64
 OTHERS_KEPT = 16
 NEWEST_KEPT = 4
+EXAMINED_MAX = 256
+"""How many of a key's entries are searched for states. A key that once had versioning can have any number of others."""
 
 
 def is_due(states: int) -> bool:
