@@ -246,12 +246,9 @@ def list_deleting_buckets(reader: Reader) -> tuple[BucketRow, ...]:
 
 def buckets(reader: Reader, query: queries.ListBuckets) -> queries.BucketsAnswer:
     limit = max(1, min(query.limit, PAGE_MAX))
-    rows = list(
-        reader.rows(
-            _bucket_select_sql(reader) + " WHERE name > ?1 AND (?2 = '' OR owner = ?2) ORDER BY name LIMIT ?3",
-            (query.after, query.owner, limit + 1),
-        )
-    )
+    owned = "owner = ?2" if query.owner else "?2 = ''"
+    statement = f"{_bucket_select_sql(reader)} WHERE name > ?1 AND {owned} ORDER BY name LIMIT ?3"
+    rows = list(reader.rows(statement, (query.after, query.owner, limit + 1)))
     return queries.BucketsAnswer(buckets=tuple(_decode_bucket(row) for row in rows[:limit]), more=len(rows) > limit)
 
 

@@ -50,16 +50,16 @@ class Outbox:
     def __init__(self, tx: Tx) -> None:
         self._tx = tx
         self.changes: list[tuple[str, bytes, ObjectChange]] = []
-        self._watched: set[str] | None = None
+        self._has_rules: dict[str, bool] = {}
         self._subscriptions: dict[str, _Subscription] = {}
         self._sums: dict[tuple[str, str], list[int]] = {}
 
     def has_rules(self, bucket: str) -> bool:
         """Returns whether the bucket has notification rules."""
-        if self._watched is None:
-            statement = "SELECT bucket FROM subscriptions WHERE length(rules) > 0"
-            self._watched = {row[0] for row in self._tx.rows(statement)} if schema.is_supported(self._tx) else set()
-        return bucket in self._watched
+        if bucket not in self._has_rules:
+            statement = "SELECT 1 FROM subscriptions WHERE bucket = ? AND length(rules) > 0"
+            self._has_rules[bucket] = schema.is_supported(self._tx) and self._tx.row(statement, (bucket,)) is not None
+        return self._has_rules[bucket]
 
     def add(self, bucket: str, key: bytes, change: ObjectChange) -> None:
         """Buffers a change to a bucket that has notification rules. The command must not fail after this call."""
@@ -120,8 +120,7 @@ class Outbox:
             " ON CONFLICT DO UPDATE SET revision = ?2, owner = ?5, rules = ?6, cursors = ?7 WHERE revision <= ?2",
             (command.bucket, command.revision, at.index, at.stamp, command.owner, command.rules, cursors),
         )
-        if self._tx.changed() and self._watched is not None:
-            (self._watched.add if command.rules else self._watched.discard)(command.bucket)
+        self._has_rules.pop(command.bucket, None)
         self._subscriptions.pop(command.bucket, None)
 
     def _remove(self, command: RemoveEvents) -> int:
