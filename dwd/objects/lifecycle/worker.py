@@ -3,12 +3,18 @@
 Only buckets with rules are scanned. The scan cursor is saved in the shard every few seconds, so that the next leader
 resumes from it. That leader may repeat some actions. This is harmless, because the shard checks each object version
 again before it changes it (dwd.objects.lifecycle.executor).
+
+The worker goes through all buckets once a day, and when the shards that it leads change. In between it looks only at
+the buckets that change. It keeps only unfinished scans in memory.
 """
 
 from __future__ import annotations
 
+import math
+from collections import OrderedDict
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from itertools import islice
 
 import structlog
 
@@ -17,21 +23,29 @@ from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable, VersionRefu
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import CALL_SECONDS
+from dwd.base.regions import Federation
 from dwd.base.units import DAY_MS
-from dwd.base.work import Work
+from dwd.meta.bucket_groups import has_member
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of
-from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, choose_pass, decode_pass, hash_lifecycle_document
+from dwd.objects.lifecycle.core.passes import (
+    PASSES_A_DAY,
+    Pass,
+    choose_pass,
+    compute_next_pass_ms,
+    decode_pass,
+    hash_lifecycle_document,
+)
+from dwd.objects.lifecycle.core.rounds import BucketRounds
 from dwd.objects.lifecycle.executor import ActionExecutor
 from dwd.objects.lifecycle.scanner import Scanner
 from dwd.objects.old_disks import require_caught_up
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 CURSOR = "lifecycle"
@@ -40,7 +54,10 @@ NOTED_SECONDS = 10.0
 """The interval at which the scan cursor is saved. It bounds the work that is repeated after a leader fails."""
 PAGES = 16
 """Pages scanned in one call of `work`, each from a different bucket or shard."""
-BUCKETS_A_PIECE = 50
+SCANS_MAX = 256
+"""While this many scans are unfinished, the round through all buckets starts no more."""
+RETRY_SECONDS = 60.0
+"""How long a failed scan waits while other scans have work, so that its failures do not slow them down."""
 
 _SCANNED = metrics.counter(
     "dwd.lifecycle.scanned", "Rows evaluated against lifecycle rules", "{row}", needed_by=Audience.DEVELOPERS
@@ -64,7 +81,7 @@ class _ScanState:
     at: Pass | None
     noted_at: float
     """When `at` was last saved, on the monotonic clock."""
-    warned_days: dict[str, int] = field(default_factory=dict)
+    ruled: Ruled | None = None
 
 
 class LifecycleWorker:
@@ -74,11 +91,17 @@ class LifecycleWorker:
 
     def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
-        self._cached_rules: tuple[Sequence[str], tuple[Ruled, ...]] = ((), ())
-        """The cached names and rules of the buckets that have lifecycle rules."""
-        self._scans: dict[tuple[GroupId, str], _ScanState] = {}
-        self._next_scan = 0
-        """The round-robin position among the scans that are due."""
+        self._rounds = BucketRounds()
+        self._scans = OrderedDict[tuple[GroupId, str], _ScanState | None]()
+        """The unfinished scans, which take turns in this order. None means that the cursor has not been loaded."""
+        self._postponed: set[str] = set()
+        """The buckets to look at again, because their scan failed or is due again at once."""
+        self._retry_at = 0.0
+        self._warned_days: dict[tuple[GroupId, str], dict[str, int]] = {}
+        self._changes_position: int | None = None
+        self._duties: object = None
+        self._next_round_ms = math.inf
+        self._newest_pass_ms = 0
 
     @property
     def idle_seconds(self) -> float:
@@ -103,56 +126,85 @@ class LifecycleWorker:
         federation = self._meta.view.federation()
         if federation is not None and not federation.own.takes_writes:
             return Progress.IDLE
-        if self._meta.view.buckets_with_document(LIFECYCLE):
-            await self._meta.freshness.ensure()
-        names = self._meta.view.buckets_with_document(LIFECYCLE)
-        if names is not self._cached_rules[0]:
-            self._cached_rules = (names, await run_in_steps(self._read_bucket_rules(names)))
-        due = await run_in_steps(self._find_due_scans(self._cached_rules[1]))
-        start = self._next_scan % max(1, len(due))
-        self._next_scan = start + PAGES
-        errors, busy = list[DwError](), len(due) > PAGES
-        for group, bucket in (due[start:] + due[:start])[:PAGES]:
+        if not self._meta.view.buckets_with_document(LIFECYCLE):
+            return Progress.IDLE
+        await self._meta.freshness.ensure()
+        self._plan_visits()
+        self._start_scans(self._meta.view.buckets_with_document(LIFECYCLE))
+        errors = list[DwError]()
+        for group, bucket in list(islice(self._scans, PAGES)):
             try:
-                busy |= await self._process_page(group, bucket)
+                has_more = await self._process_page(group, bucket)
             except DwError as error:
                 errors.append(error)
+                self._postponed.add(bucket)
+                has_more = False
+            if has_more:
+                self._scans.move_to_end((group, bucket))
+            else:
+                del self._scans[group, bucket]
         if errors:
             raise errors[0]
-        return Progress.BUSY if busy else Progress.IDLE
+        return Progress.BUSY if self._has_work() else Progress.IDLE
 
-    def _read_bucket_rules(self, names: Sequence[str]) -> Work[tuple[Ruled, ...]]:
-        view, buckets = self._meta.view, list[Ruled]()
-        for number, name in enumerate(names, 1):
-            row, document = view.bucket(name), view.documents(name).get(LIFECYCLE, b"")
-            if row is not None and row.state is BucketState.ACTIVE:
-                try:
-                    buckets.append(
-                        Ruled(row=row, rules=decode_rules(document), digest=hash_lifecycle_document(document))
-                    )
-                except Corrupt as error:
-                    _log.error("cannot read lifecycle rules", bucket=name, error=error.message)
-            if not number % BUCKETS_A_PIECE:
-                yield
-        return tuple(buckets)
+    def _has_work(self) -> bool:
+        return bool(self._scans) or self._rounds.has_more
 
-    def _find_due_scans(self, ruled: Sequence[Ruled]) -> Work[list[tuple[GroupId, Ruled]]]:
-        """Returns the scans that are due or whose state is unknown. Forgets those that this node no longer runs."""
-        calendar, now_ms, scans = self._read_calendar(), self._clock.unix_ms(), dict[tuple[GroupId, str], _ScanState]()
-        due_scans = []
-        for number, bucket in enumerate(ruled, 1):
-            for group in self._meta.holders(bucket.row.name) if self._has_current_replica(bucket.row.name) else ():
-                if not self._meta.leads(group):
-                    continue
-                scan = self._scans.get((group, bucket.row.name))
-                if scan is not None:
-                    scans[group, bucket.row.name] = scan
-                if scan is None or choose_pass(scan.at, bucket.digest, now_ms, calendar) is not None:
-                    due_scans.append((group, bucket))
-            if not number % BUCKETS_A_PIECE:
-                yield
-        self._scans = scans
-        return due_scans
+    def _plan_visits(self) -> None:
+        """Queues the buckets that changed or were postponed, and starts a round through all buckets if one is due."""
+        meta, now_ms = self._meta, self._clock.unix_ms()
+        if self._postponed and (not self._has_work() or self._clock.monotonic() >= self._retry_at):
+            self._rounds.ask_for(sorted(self._postponed))
+            self._postponed.clear()
+        if not self._postponed:
+            self._retry_at = self._clock.monotonic() + RETRY_SECONDS
+        changes, federation = meta.view.list_changes(self._changes_position), meta.view.federation()
+        duties = (
+            [shard for shard in meta.view.shard_ranges() if meta.leads(shard.group)],
+            self._read_calendar(),
+            federation and (federation.own, self._is_caught_up(federation)),
+        )
+        was_clock_set_back = self._newest_pass_ms > now_ms + DAY_MS
+        if not changes.is_complete or duties != self._duties or now_ms >= self._next_round_ms or was_clock_set_back:
+            self._rounds.start_round()
+            self._duties, self._next_round_ms, self._newest_pass_ms = duties, math.inf, 0
+        self._rounds.ask_for(sorted(changes.buckets))
+        self._changes_position = changes.position
+
+    def _start_scans(self, names: tuple[str, ...]) -> None:
+        """Adds scans for the next few buckets. Those of changed buckets get the next turn."""
+        for bucket in self._rounds.take_asked(PAGES):
+            for group in self._list_led_shards(bucket) if has_member(names, bucket) else ():
+                if (group, bucket) not in self._scans:
+                    self._scans[group, bucket] = None
+                    self._scans.move_to_end((group, bucket), last=False)
+        for bucket in self._rounds.take_from_round(names, PAGES if len(self._scans) < SCANS_MAX else 0):
+            for group in self._list_led_shards(bucket):
+                self._scans.setdefault((group, bucket), None)
+
+    def _list_led_shards(self, bucket: str) -> Sequence[GroupId]:
+        holders = self._meta.holders(bucket) if self._has_current_replica(bucket) else ()
+        return [group for group in holders if self._meta.leads(group)]
+
+    def _read_bucket_rules(self, name: str, known: Ruled | None) -> Ruled | None:
+        """Returns the bucket's rules, or None if it has none to apply. `known` saves decoding them again."""
+        row, document = self._meta.view.bucket(name), self._meta.view.documents(name).get(LIFECYCLE)
+        if row is None or row.state is not BucketState.ACTIVE or not document:
+            return None
+        digest = hash_lifecycle_document(document)
+        try:
+            rules = known.rules if known and known.digest == digest else decode_rules(document)
+        except Corrupt as error:
+            _log.error("cannot read lifecycle rules", bucket=name, error=error.message)
+            return None
+        return Ruled(row=row, rules=rules, digest=digest)
+
+    def _is_caught_up(self, federation: Federation) -> bool:
+        try:
+            require_caught_up(self._meta.view, federation)
+        except Unavailable:
+            return False
+        return True
 
     def _has_current_replica(self, bucket: str) -> bool:
         """Returns whether this region has a complete and current replica of the bucket. Only then may it apply rules.
@@ -166,44 +218,65 @@ class LifecycleWorker:
         if federation is None:
             return True
         try:
-            require_caught_up(view, federation)
-            return view.replication(bucket).is_full_replica(federation.own)
-        except (Unavailable, VersionRefused):  # the sender reports the bucket; other buckets continue
+            return self._is_caught_up(federation) and view.replication(bucket).is_full_replica(federation.own)
+        except VersionRefused:  # the sender reports the bucket; other buckets continue
             return False
 
-    async def _process_page(self, group: GroupId, ruled: Ruled) -> bool:
+    async def _process_page(self, group: GroupId, bucket: str) -> bool:
         """Executes the actions of the bucket's next page, if a scan is due. Returns whether more pages may follow."""
-        row = ruled.row
-        scan = self._scans.get((group, row.name)) or await self._load_scan_state(group, row.name)
-        self._scans[group, row.name] = scan
-        calendar = self._read_calendar()
-        cursor = choose_pass(scan.at, ruled.digest, self._clock.unix_ms(), calendar)
-        if cursor is None:
+        if group not in self._list_led_shards(bucket):
+            self._postponed.add(bucket)  # the shard may be back before the worker notices that its duties changed
             return False
-        scanner = Scanner(meta=self._meta, bucket=row, rules=ruled.rules, calendar=calendar)
+        scan = self._scans[group, bucket] = self._scans[group, bucket] or await self._load_scan_state(group, bucket)
+        ruled = scan.ruled = self._read_bucket_rules(bucket, scan.ruled)
+        if ruled is None:
+            self._warned_days.pop((group, bucket), None)
+            return False
+        calendar = self._read_calendar()
+        if cursor := choose_pass(scan.at, ruled.digest, self._clock.unix_ms(), calendar):
+            try:
+                scan.at = await self._execute_page(group, ruled, cursor, calendar)
+            except Conflict as error:
+                if error.code != "meta.bucket_stale":
+                    raise
+                self._postponed.add(bucket)  # the page is retried once this node knows how the bucket changed
+                return False
+            if scan.at.ended or self._clock.monotonic() >= scan.noted_at + NOTED_SECONDS:
+                command = SetCursor(bucket=bucket, name=CURSOR, value=scan.at.encode())
+                await self._meta.shard(group, command, deadline=self._new_deadline())
+                scan.noted_at = self._clock.monotonic()
+        if scan.at and scan.at.ended:
+            self._plan_next_pass(bucket, scan.at, calendar)
+            return False
+        return True
+
+    async def _execute_page(self, group: GroupId, ruled: Ruled, cursor: Pass, calendar: Calendar) -> Pass:
+        """Executes the actions that are due in the page at `cursor`, and returns the cursor of the next page."""
+        scanner = Scanner(meta=self._meta, bucket=ruled.row, rules=ruled.rules, calendar=calendar)
         page = await scanner.scan_page(group, cursor, deadline=self._new_deadline())
         _SCANNED.add(page.scanned)
+        warned_days = self._warned_days.get((group, ruled.row.name), {})
         try:
             await ActionExecutor(
                 meta=self._meta,
                 clock=self._clock,
-                bucket=row,
+                bucket=ruled.row,
                 rules=ruled.digest,
                 group=group,
-                warned_days=scan.warned_days,
+                warned_days=warned_days,
             ).execute_page(page)
-        except Conflict as error:
-            if error.code != "meta.bucket_stale":
-                raise
-            return False  # the page is retried once this node knows how the bucket changed
-        scan.at = page.behind
-        if page.behind.ended or self._clock.monotonic() >= scan.noted_at + NOTED_SECONDS:
-            value = page.behind.encode()
-            await self._meta.shard(
-                group, SetCursor(bucket=row.name, name=CURSOR, value=value), deadline=self._new_deadline()
-            )
-            scan.noted_at = self._clock.monotonic()
-        return not page.behind.ended
+        finally:
+            if warned_days:
+                self._warned_days[group, ruled.row.name] = warned_days
+        return page.behind
+
+    def _plan_next_pass(self, bucket: str, ended: Pass, calendar: Calendar) -> None:
+        due_ms = compute_next_pass_ms(ended, calendar)
+        self._newest_pass_ms = max(self._newest_pass_ms, ended.as_of_ms)
+        if due_ms <= self._clock.unix_ms():  # the pass ran past midnight, which is no reason to visit all buckets
+            self._postponed.add(bucket)
+        else:
+            self._next_round_ms = min(self._next_round_ms, due_ms)
 
     async def _load_scan_state(self, group: GroupId, bucket: str) -> _ScanState:
         """Loads the cursor that the previous leader saved."""

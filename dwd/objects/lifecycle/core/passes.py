@@ -93,11 +93,14 @@ def choose_pass(last: Pass | None, rules: str, now_ms: int, calendar: Calendar) 
         return Pass(rules=rules, as_of_ms=now_ms)
     if not last.ended:
         return last
+    return Pass(rules=rules, as_of_ms=now_ms) if now_ms >= compute_next_pass_ms(last, calendar) else None
+
+
+def compute_next_pass_ms(last: Pass, calendar: Calendar) -> int:
+    """Returns the Unix time at which the pass after `last` is due, if the rules stay the same."""
     if calendar.day_ms == DAY_MS:
-        is_due = last.as_of_ms // DAY_MS < now_ms // DAY_MS
-    else:
-        is_due = now_ms - last.as_of_ms >= calendar.day_ms // PASSES_A_DAY
-    return Pass(rules=rules, as_of_ms=now_ms) if is_due else None
+        return (last.as_of_ms // DAY_MS + 1) * DAY_MS
+    return last.as_of_ms + calendar.day_ms // PASSES_A_DAY
 
 
 def plan_scan_ranges(rules: Rules, as_of_ms: int, calendar: Calendar) -> tuple[Stretch, ...]:

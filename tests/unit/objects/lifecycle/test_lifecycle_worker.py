@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -17,8 +17,9 @@ from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.shard.commands import DueBlocks
-from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, Tag, When, encode_rules
 from dwd.objects.lifecycle import scanner, worker
+from dwd.objects.lifecycle.core.rounds import BucketRounds
 from dwd.objects.lifecycle.scanner import version_facts
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.values import (
@@ -378,3 +379,82 @@ async def change_all(node: ObjectNode, upload: str, part: PartInfo, written: lis
     with suppress(NotFound):  # it was given up in time
         await node.service.complete_upload(ADMIN, "bkt", "old/upload", upload, chosen, deadline=soon())
         written.append("old/upload")
+
+
+async def add_ruled_buckets(node: ObjectNode, *names: str) -> None:
+    document = encode_rules(Rules(rules=(Rule(id="r", abort_days=1),)))
+    for name in names:
+        await node.service.create_bucket(ADMIN, name, deadline=soon())
+        await node.service.set_document(ADMIN, name, LIFECYCLE, document, deadline=soon())
+
+
+def record_visits(node: ObjectNode, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """Returns a list that gets a bucket's name whenever its shards are looked up."""
+    visits, holders = list[str](), node.meta.holders
+    monkeypatch.setattr(node.meta, "holders", lambda name: visits.append(name) or holders(name))
+    return visits
+
+
+async def test_worker_visits_all_buckets_once_a_day_and_else_only_those_that_change(
+    node: ObjectNode, clock: LaterClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "PAGES", 2)
+    names = {f"bucket-{number}" for number in range(7)}
+    await add_ruled_buckets(node, *names)
+    visits, running = record_visits(node, monkeypatch), LifecycleWorker(meta=node.meta, clock=clock)
+    assert await running.work() is Progress.BUSY
+    assert len(set(visits)) == 2
+    await finish(running)
+    assert set(visits) == names
+    await add_ruled_buckets(node, "added")
+    visits.clear()
+    await finish(running)
+    assert set(visits) == {"added"}
+    visits.clear()
+    await finish(running)
+    assert not visits
+    clock.days = 1
+    await finish(running)
+    assert set(visits) == names | {"added"}
+
+
+async def test_buckets_are_scanned_when_the_node_becomes_their_leader(
+    node: ObjectNode, clock: LaterClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await put(node, "k")
+    await rule(node, Rule(id="r", expires=When(days=1)))
+    clock.days, running = 2, LifecycleWorker(meta=node.meta, clock=clock)
+    with monkeypatch.context() as patch:
+        patch.setattr(node.meta, "leads", lambda _: False)
+        await finish(running)
+    assert await keys(node) == ["k"]
+    await finish(running)
+    assert await keys(node) == []
+
+
+async def test_failing_bucket_is_retried_after_the_others_and_does_not_hold_them_up(
+    node: ObjectNode, clock: LaterClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "PAGES", 1)
+    await put(node, "k")
+    await rule(node, Rule(id="r", expires=When(days=1)))
+    await add_ruled_buckets(node, "later", "last")
+    clock.days, running = 2, LifecycleWorker(meta=node.meta, clock=clock)
+    with monkeypatch.context() as patch:
+        patch.setattr(node.meta, "read_group", AsyncMock(side_effect=Unavailable("meta.no_leader", "no leader")))
+        with pytest.raises(Unavailable):
+            await running.work()
+    await finish(running)
+    assert await keys(node) == ["k"]
+    await finish(running)
+    assert await keys(node) == []
+
+
+def test_round_reaches_every_bucket_when_it_is_restarted_at_every_step() -> None:
+    rounds, taken = BucketRounds(), []
+    for _ in range(3):
+        rounds.start_round()
+        taken += rounds.take_from_round("abcde", 2)
+    assert taken == list("abcdea")
+    assert rounds.take_from_round("bcdef", 9) == list("bcd")
+    assert not rounds.has_more
