@@ -22,7 +22,7 @@ from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.base.settings.declaration import Setting
 from dwd.base.strong_buckets import Pact
-from dwd.meta.bucket_groups import BucketGroups
+from dwd.meta.bucket_groups import BucketGroups, has_member
 from dwd.meta.change_journal import ChangeJournal, Changes
 from dwd.meta.core.control import api_tokens, bucket_names, documents, keys, operators, quotas, read, remotes
 from dwd.meta.core.control.commands import Holder, Quota
@@ -53,6 +53,7 @@ from dwd.meta.core.control.rows import (
 from dwd.meta.core.control.settings.commands import GetSettingsHistory, SettingsHistory
 from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.control.user_state import UserState, list_user_names, read_user_state
 from dwd.meta.core.tx import Reader
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, VersionedCache
@@ -222,6 +223,10 @@ class ControlView:
         """Returns the sorted names of the buckets with each storage policy. The policies lack the survival goal."""
         return self._by_policy.get()
 
+    def has_bucket(self, name: str) -> bool:
+        """Returns whether the bucket exists. Unlike `bucket`, it needs no read after other buckets have changed."""
+        return any(has_member(names, name) for names in self.buckets_by_policy().values())
+
     def count_buckets(self) -> int:
         return sum(map(len, self.buckets_by_policy().values()))
 
@@ -334,6 +339,17 @@ class ControlView:
         return self._users.get(
             name, self._versions[Part.USERS], lambda: self._read(lambda reader: read.user(reader, name))
         )
+
+    def read_user_state(self, name: str) -> UserState | None:
+        """Reads a user with their keys, attributes and quota in one transaction, without caching."""
+        return self._read(partial(read_user_state, name=name))
+
+    def iter_user_names(self) -> Iterator[str]:
+        """Yields the names of all users in sorted order, reading a page at a time."""
+        after = ""
+        while names := self._read(partial(list_user_names, after=after)):
+            yield from names
+            after = names[-1]
 
     def list_users_with_login(self, login: str) -> list[str]:
         """Returns the users who last had this case-folded directory login. The first call after a change reads all."""

@@ -13,6 +13,7 @@ from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId
 from dwd.base.limits import CALL_SECONDS
+from dwd.features.backup.core.control_json import Fingerprints
 from dwd.features.backup.inspections import Inspections
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.client import MetaClient
@@ -51,6 +52,7 @@ class DrContext:
     make_damage_scan: Callable[..., DamageScan] = _refuse_damage_scan
     """Takes the keyword arguments of `DamageScan`."""
     inspections: Inspections = field(default_factory=Inspections, compare=False)
+    fingerprints: Fingerprints = field(default_factory=Fingerprints, compare=False)
 
     @property
     def meta(self) -> MetaClient:

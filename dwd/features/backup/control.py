@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.kinds.declaration import load_kinds
-from dwd.base.errors import Corrupt, VersionRefused
+from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
+from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.keys import Level, split_key
@@ -32,9 +33,10 @@ from dwd.features.backup.saved_kinds import collect_record_rules, collect_saved_
 from dwd.meta.core.control.backup_rules import LeftOut, Saved
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListNamedKeys, ListRemotes, ListUsers
+from dwd.meta.core.control.queries import ListApiTokens, ListNamedKeys, ListRemotes
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing, UserRow
+from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing
+from dwd.meta.core.control.state import Part
 from dwd.meta.records import iter_record_rows
 from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
@@ -47,7 +49,114 @@ from dwd.runtime.turns import run_in_steps
 BUCKETS_A_TURN = 64
 RECORDS_A_TURN = 200
 FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
+SAVED_PARTS = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Part.REMOTES, Part.QUOTAS})
 _MIRROR = "bucket.mirror"
+
+
+@frozen
+class Outdated:
+    """What has changed since a `ControlReader` was last told `mark_read`."""
+
+    is_everything: bool
+    buckets: frozenset[str]
+    users: frozenset[str]
+    revision: int
+    position: int
+    portable: Mapping[str, list[tuple[str, str]]]
+    local: tuple[tuple[str, str], ...]
+    """The current settings are in `portable` and `local`, as `_split_settings` returns them."""
+
+
+class ControlReader:
+    """Reads the control state of the whole cluster from the local replica: first all of it, and then what changes.
+
+    Read buckets, then users, then the rest. In that order, whatever an item refers to is read after the item.
+    """
+
+    def __init__(self, dr: DrContext) -> None:
+        self._dr = dr
+        self._last: Outdated | None = None
+        self._rest = SavedControl()
+        self._rest_revisions: dict[str, object] = {}
+        self._entities_position: int | None = None
+
+    def read_revision(self) -> int:
+        """Returns a number that rises whenever the state may have changed."""
+        view = self._dr.meta.view
+        return view.revision(SAVED_PARTS | {Part.RECORDS}) + view.list_changes(None).position
+
+    def find_outdated(self) -> Outdated | None:
+        """Returns what must be read again, or None if nothing has changed."""
+        view, last, revision = self._dr.meta.view, self._last, self.read_revision()
+        if last is not None and last.revision == revision:
+            return None
+        changes = view.list_changes(last.position if last else None)
+        portable, local = _split_settings(self._dr)
+        earlier = last.portable if last else portable
+        configured = (name for name in {*portable, *earlier} if name and portable.get(name) != earlier.get(name))
+        keys = (view.access_key(key).key for key in changes.keys)
+        return Outdated(
+            is_everything=not changes.is_complete,
+            buckets=changes.buckets.union(configured),
+            users=changes.users.union(key.user for key in keys if key),
+            revision=revision,
+            position=changes.position,
+            portable=dict(portable),
+            local=tuple(local),
+        )
+
+    def mark_read(self, outdated: Outdated) -> None:
+        self._last = outdated
+
+    def start_over(self) -> None:
+        self._last = None
+
+    def iter_buckets(self, outdated: Outdated) -> Iterator[tuple[str, SavedBucket | None]]:
+        """Yields the outdated buckets in name order, with None for those that are gone."""
+        for name, row in self.iter_bucket_rows(outdated):
+            yield name, row and snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ()))
+
+    def iter_bucket_rows(self, outdated: Outdated) -> Iterator[tuple[str, BucketRow | None]]:
+        view = self._dr.meta.view
+        if outdated.is_everything:
+            return ((row.name, row) for page in view.bucket_pages(limit=BUCKETS_A_TURN) for row in page)
+        return ((name, view.bucket(name)) for name in sorted(outdated.buckets))
+
+    def iter_users(self, outdated: Outdated, owners: Iterable[str] = ()) -> Iterator[tuple[str, SavedUser | None]]:
+        """Yields the outdated users and the `owners` in name order, with None for those that are gone."""
+        names = self._dr.meta.view.iter_user_names() if outdated.is_everything else sorted(outdated.users.union(owners))
+        return ((name, _snapshot_user(self._dr, name)) for name in names)
+
+    async def read_rest(self, outdated: Outdated) -> SavedControl:
+        """Returns the state without users and buckets. Its large parts are read only if they have changed."""
+        dr, view, rest = self._dr, self._dr.meta.view, self._rest
+        revisions = {
+            "keys": view.revision(SAVED_PARTS),
+            "tokens": view.revision({Part.API_TOKENS}),
+            "records": (view.revision({Part.RECORDS}), tuple(_list_omissions(view))),
+        }
+        changed = {part for part, revision in revisions.items() if revision != self._rest_revisions.get(part)}
+        changes = view.list_changes(self._entities_position)
+        if "keys" in changed:
+            keys, remotes = await _snapshot_keys(dr), await dr.meta.read(ListRemotes(), deadline=dr.deadline())
+            rest = replace(rest, named_keys=keys.named_keys, vault_keys=keys.vault_keys, as_minio=keys.as_minio)
+            rest = replace(rest, remotes=tuple(_snapshot_remote(dr, row) for row in remotes.remotes))
+        if "tokens" in changed:
+            rest = replace(rest, tokens=tuple([token async for token in _list_tokens(dr)]))
+        if changes.entities or not changes.is_complete:
+            entities = await run_in_steps(collect(_snapshot_iam_entities(view), BUCKETS_A_TURN))
+            rest = replace(rest, entities=tuple(entities))
+        if "records" in changed:
+            rest = replace(rest, records=await snapshot_records(dr))
+        self._rest, self._rest_revisions, self._entities_position = rest, revisions, changes.position
+        return replace(
+            rest,
+            settings=tuple(outdated.portable.get("", ())),
+            deleted_buckets=tuple(
+                (name, tuple(own)) for name, own in outdated.portable.items() if name and not view.has_bucket(name)
+            ),
+            local_settings=outdated.local,
+        )
 
 
 async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
@@ -56,35 +165,39 @@ async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
     If the scope is one bucket, the result holds only that bucket, its owner's name and the names of the encryption
     keys. It holds no secrets, because the owner's access keys would also give access to other buckets.
     """
-    meta, view = dr.meta, dr.meta.view
-    await meta.refresh_view(deadline=dr.deadline())
-    named = await meta.read(ListNamedKeys(), deadline=dr.deadline())
-    named_keys = tuple((row.name, row.standing) for row in named.keys)
-    keys = SavedControl(
-        named_keys=named_keys,
-        vault_keys=tuple(k.name for k in named.keys if is_in_vault(k.sealed_key)),
-        as_minio=stands_in_for_minio(view),
-    )
-    portable, local = _split_settings(dr)
+    view, reader = dr.meta.view, ControlReader(dr)
+    await dr.meta.refresh_view(deadline=dr.deadline())
     if scope.bucket:
-        bucket = view.bucket(scope.bucket)
+        keys, bucket = await _snapshot_keys(dr), view.bucket(scope.bucket)
         if bucket is None:
             return keys
         owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
-        return replace(keys, users=(owner,), buckets=(_snapshot_bucket(view, bucket, portable[bucket.name]),))
-    buckets = (_snapshot_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
-    remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
+        settings = _split_settings(dr)[0][bucket.name]
+        return replace(keys, users=(owner,), buckets=(snapshot_bucket(view, bucket, settings),))
+    outdated = reader.find_outdated()
+    if outdated is None:
+        raise InvariantViolation("a new reader has read nothing")
+    buckets = await run_in_steps(collect(reader.iter_buckets(outdated), BUCKETS_A_TURN))
+    users = await run_in_steps(collect(reader.iter_users(outdated), BUCKETS_A_TURN))
     return replace(
-        keys,
-        buckets=tuple(await run_in_steps(collect(buckets, BUCKETS_A_TURN))),
-        tokens=tuple([token async for token in _list_tokens(dr)]),
-        users=tuple([user async for user in _snapshot_users(dr)]),
-        entities=tuple(await run_in_steps(collect(_snapshot_iam_entities(view), BUCKETS_A_TURN))),
-        settings=tuple(portable[""]),
-        deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
-        local_settings=tuple(local),
-        records=await snapshot_records(dr),
-        remotes=tuple(_snapshot_remote(dr, row) for row in remotes.remotes),
+        await reader.read_rest(outdated),
+        buckets=tuple(bucket for _, bucket in buckets if bucket),
+        users=tuple(user for _, user in users if user),
+    )
+
+
+async def run_through(items: Iterable[object]) -> None:
+    """Consumes the items for their effects, and lets the event loop run other tasks after every few."""
+    await run_in_steps(None for number, _ in enumerate(items, 1) if not number % BUCKETS_A_TURN)
+
+
+async def _snapshot_keys(dr: DrContext) -> SavedControl:
+    """Returns what a backup of any scope holds: the names of the encryption keys, and what the policies mean."""
+    named = await dr.meta.read(ListNamedKeys(), deadline=dr.deadline())
+    return SavedControl(
+        named_keys=tuple((row.name, row.standing) for row in named.keys),
+        vault_keys=tuple(row.name for row in named.keys if is_in_vault(row.sealed_key)),
+        as_minio=stands_in_for_minio(dr.meta.view),
     )
 
 
@@ -155,7 +268,7 @@ def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], li
     return portable, local
 
 
-def _snapshot_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
+def snapshot_bucket(view: ControlView, row: BucketRow, settings: Iterable[tuple[str, str]]) -> SavedBucket:
     return SavedBucket(
         name=row.name,
         owner=row.owner,
@@ -170,34 +283,21 @@ def _snapshot_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str
     )
 
 
-async def _snapshot_users(dr: DrContext) -> AsyncIterator[SavedUser]:
-    after, more = "", True
-    while more:
-        page = await dr.meta.read(ListUsers(after=after), deadline=dr.deadline())
-        more = page.more
-        for row in page.users:
-            after = row.name
-            yield await _snapshot_user(dr, row)
-
-
-async def _snapshot_user(dr: DrContext, row: UserRow) -> SavedUser:
-    ring = dr.ring.for_purpose(access_keys.PURPOSE)
-    listing = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
-    view = dr.meta.view
-    if any(view.access_key(key.access_key).key is None for key in listing.keys):  # else a new key would lack its limits
-        await dr.meta.refresh_view(deadline=dr.deadline())
+def _snapshot_user(dr: DrContext, name: str) -> SavedUser | None:
+    if (state := dr.meta.view.read_user_state(name)) is None:
+        return None
+    ring, row = dr.ring.for_purpose(access_keys.PURPOSE), state.user
     keys = tuple(
         SavedAccessKey(
             access_key=key.access_key,
             secret=ring.open(key.sealed_secret, context=access_keys.secret_context(key.access_key)),
             standing=key.standing,
-            iam=tuple(view.iam_attributes(Entity.KEY, key.access_key).items()),
+            iam=tuple(attributes.items()),
         )
-        for key in listing.keys
-        if view.access_key(key.access_key).key is not None
+        for key, attributes in state.keys
     )
-    quota, iam = view.quota(Holder.USER, row.name), tuple(view.iam_attributes(Entity.USER, row.name).items())
-    return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys, iam=iam)
+    iam = tuple(state.attributes.items())
+    return SavedUser(name=name, admin=row.admin, standing=row.standing, quota=state.quota, keys=keys, iam=iam)
 
 
 def _snapshot_iam_entities(view: ControlView) -> Iterator[SavedEntity]:

@@ -14,7 +14,6 @@ import structlog
 
 from dwd.base.errors import Conflict, DwError, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
-from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
@@ -25,7 +24,6 @@ from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
     TRACK_KIND,
     PolicyCursor,
-    control_digest,
     end_archive,
     is_source_current,
     is_source_outdated,
@@ -44,6 +42,7 @@ from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.control_json import encode_control
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.pace import Pace
@@ -57,6 +56,7 @@ from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, HoldRow, TrimHistory
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
@@ -274,8 +274,8 @@ class Shipper:
             control = self._watcher.control
             digest = record.value.control
             if shipped != (last_backup, control):
-                await writer.archive_control_state(self._name, self._track.archive, cut, saved := to_json(control))
-                digest = control_digest(saved)
+                saved, digest = await run_in_steps(encode_control(control, dr.fingerprints))
+                await writer.archive_control_state(self._name, self._track.archive, cut, saved)
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in shards_by_stream(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them

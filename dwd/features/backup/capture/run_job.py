@@ -29,7 +29,7 @@ from dwd.base.errors import (
 )
 from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
-from dwd.base.replication import Consistency
+from dwd.base.replication import REPLICATION, Consistency
 from dwd.base.units import counted, format_bytes, format_instant, join_first_few
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost_error, hold_name
@@ -267,7 +267,7 @@ class RunKind:
         view = self._dr.meta.view
         if view.federation() is None:
             return ""
-        names = [bucket] if bucket else [row.name for page in view.bucket_pages() for row in page]
+        names = [bucket] if bucket else view.buckets_with_document(REPLICATION)
         strong: list[str] = []
         for name in names:
             with suppress(VersionRefused):  # the settings of a later release must not fail a backup
@@ -332,6 +332,7 @@ class RunKind:
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor, self._peers)
         cursor, control = await builder.build()
+        digest = await asyncio.to_thread(control_digest, control)
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_source_current(dr, policy, cursor.source):
@@ -381,7 +382,7 @@ class RunKind:
                 last=run,
                 archive=manifest.hold if policy.continuous else 0,
                 loss=loss,
-                control=control_digest(control),
+                control=digest,
                 control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
             )
             await self._cursors.put(name, track, fence=job.fence)

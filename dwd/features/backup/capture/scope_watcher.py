@@ -6,30 +6,45 @@ as their encryption keys are needed to back up their changes.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
+from operator import attrgetter
+from typing import TypeVar
 
 from dwd.base.errors import Corrupt, NotFound, VersionRefused
+from dwd.base.work import collect
 from dwd.features.backup.capture.deleted_buckets import deleted_keys
 from dwd.features.backup.capture.holds import history_lost_error
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.control import snapshot_control, snapshot_records
+from dwd.features.backup.control import (
+    BUCKETS_A_TURN,
+    SAVED_PARTS,
+    ControlReader,
+    Outdated,
+    run_through,
+    snapshot_bucket,
+    snapshot_control,
+)
 from dwd.features.backup.core.saved import Scope
-from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedUser
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
-from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import VersionImage
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.net.keys.data_keys import WrappingKey
 from dwd.objects.at_rest import ObjectKeys, encryption_context
 from dwd.regions.replication.payload_codec import unwrap_content_key
 from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.turns import run_in_steps
 
 KEYS_AT_ONCE = 32
 DELETED_BUCKETS_MAX = 10_000
-_SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Part.REMOTES, Part.QUOTAS})
+SEARCHED_MAX = 1_000
+"""The most owners that are searched for among the users one by one. For more, one pass over the users is faster."""
+_Item = TypeVar("_Item", SavedBucket, SavedUser)
+_get_name = attrgetter("name")
 
 
 class ScopeWatcher:
@@ -44,42 +59,96 @@ class ScopeWatcher:
         self._dr, self._scope, self._archiving = dr, scope, archiving
         self._keys = ObjectKeys(dr.ring, self, dr.objects.keys.vault)
         self._deleted_keys = deleted_keys(dr)
-        self.revision = self._records_revision = -1
+        self.revision = -1
+        self._reader = ControlReader(dr)
         self._latest = self.control
-        self._rows: dict[str, dict[int, BucketRow]] = {}
-        self._deleted = 0
+        self._rows: dict[str, tuple[BucketRow, ...]] = {}
+        """The rows of the buckets that have had each name, oldest first."""
+        self._stale_rows: set[str] = set()
+        """The names under which `_rows` holds a deleted bucket."""
+        self._deleted: dict[str, SavedBucket] = {}
 
     async def look(self) -> None:
         """Refreshes `control` with every control group change that was acknowledged before the call."""
         meta = self._dr.meta
         await meta.refresh_view(deadline=self._dr.deadline())
-        revision = meta.view.revision(_SAVED)
-        records_revision = meta.view.revision({Part.RECORDS})
-        if revision == self.revision:
-            if records_revision != self._records_revision and not self._scope.bucket:  # most records are not saved
-                records = await snapshot_records(self._dr)
-                self._latest = replace(self._latest, records=records)
-                self.control, self._records_revision = replace(self.control, records=records), records_revision
+        revision = meta.view.revision(SAVED_PARTS)
+        if (self._scope.bucket and revision == self.revision) or (outdated := self._reader.find_outdated()) is None:
             return
-        if self._deleted > DELETED_BUCKETS_MAX:
+        if len(self._stale_rows) > DELETED_BUCKETS_MAX:
             self.forget_deleted()
-        self._latest = latest = await snapshot_control(self._dr, self._scope)
-        await for_each_concurrent(latest.vault_keys, self._keys.prefetch_named_key, at_once=KEYS_AT_ONCE)
-        for row in filter(None, (meta.view.bucket(bucket.name) for bucket in latest.buckets)):
-            self._rows.setdefault(row.name, {})[row.created] = row
-        self._deleted = sum(map(len, self._rows.values())) - len(latest.buckets)
-        buckets = {bucket.name: bucket for bucket in (*self.control.buckets, *latest.buckets)}
-        owners = {saved.owner for saved in buckets.values()} - {saved.name for saved in latest.users}
-        users = (*latest.users, *(user for user in self.control.users if user.name in owners))
-        self.control = replace(latest, users=users, buckets=tuple(buckets[name] for name in sorted(buckets)))
+        buckets: dict[str, SavedBucket | None] = {}
+        owners: set[str] = set()
+        if self._scope.bucket:
+            latest = await snapshot_control(self._dr, self._scope)
+            buckets[self._scope.bucket] = next(iter(latest.buckets), None)
+            self._keep_row(self._scope.bucket, meta.view.bucket(self._scope.bucket))
+            owners.update(bucket.owner for bucket in latest.buckets)
+        else:
+            await run_through(self._read_buckets(outdated, buckets, owners))
+            latest = await self._read_latest(outdated, buckets, owners)
+        if revision != self.revision:
+            await for_each_concurrent(latest.vault_keys, self._keys.prefetch_named_key, at_once=KEYS_AT_ONCE)
+        self._latest, self.control = latest, self._add_deleted(latest, buckets, owners)
+        self._reader.mark_read(outdated)
         self.revision = revision
 
     def forget_deleted(self) -> None:
         """Keeps only the buckets that the last `look` found."""
         self.control = self._latest
-        if self._deleted:
-            known = ((bucket, self._rows.get(bucket.name, {}).get(bucket.created)) for bucket in self._latest.buckets)
-            self._rows, self._deleted = {bucket.name: {bucket.created: row} for bucket, row in known if row}, 0
+        for name in self._stale_rows:
+            bucket, rows = _find(self._latest.buckets, name), self._rows.pop(name)
+            if current := tuple(row for row in rows if bucket and row.created == bucket.created):
+                self._rows[name] = current
+        self._stale_rows.clear()
+        self._deleted.clear()
+
+    def _read_buckets(
+        self, outdated: Outdated, buckets: dict[str, SavedBucket | None], owners: set[str]
+    ) -> Iterator[None]:
+        """Adds the outdated buckets and their owners, one bucket a step."""
+        for name, row in self._reader.iter_bucket_rows(outdated):
+            buckets[name] = row and snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ()))
+            owners.update([row.owner] if row else ())
+            self._keep_row(name, row)
+            yield
+        for known in self._latest.buckets if outdated.is_everything else ():
+            if buckets.setdefault(known.name) is None:
+                self._keep_row(known.name, None)
+            yield
+
+    async def _read_latest(
+        self, outdated: Outdated, buckets: Mapping[str, SavedBucket | None], owners: set[str]
+    ) -> SavedControl:
+        users = dict(await run_in_steps(collect(self._reader.iter_users(outdated, owners), BUCKETS_A_TURN)))
+        rest = await self._reader.read_rest(outdated)
+        if outdated.is_everything:
+            return replace(
+                rest, users=tuple(filter(None, users.values())), buckets=tuple(filter(None, buckets.values()))
+            )
+        return replace(rest, users=_merge(self._latest.users, users), buckets=_merge(self._latest.buckets, buckets))
+
+    def _keep_row(self, name: str, row: BucketRow | None) -> None:
+        """Remembers a bucket's row, which holds its encryption key. None means that the bucket is gone."""
+        others = tuple(old for old in self._rows.get(name, ()) if row is None or old.created != row.created)
+        if others:
+            self._stale_rows.add(name)
+        if row is not None:
+            self._rows[name] = (*others, row)
+
+    def _add_deleted(
+        self, latest: SavedControl, changed: Mapping[str, SavedBucket | None], owners: set[str]
+    ) -> SavedControl:
+        """Returns `latest` with the deleted buckets that `control` has, and with the owners that it lacks."""
+        for name in [name for name, bucket in changed.items() if bucket is None]:
+            if known := _find(self.control.buckets, name):
+                self._deleted[name] = known
+        self._deleted = {name: known for name, known in self._deleted.items() if not changed.get(name)}
+        owners = owners | {known.owner for known in self._deleted.values()}
+        if len(owners) > SEARCHED_MAX:
+            owners = owners.difference(user.name for user in latest.users)
+        former = {name: _find(self.control.users, name) for name in owners if not _find(latest.users, name)}
+        return replace(latest, users=_merge(latest.users, former), buckets=_merge(latest.buckets, self._deleted))
 
     def named_key(self, name: str) -> NamedKeyRow | None:
         """Returns the named encryption key, always marked as enabled.
@@ -108,7 +177,7 @@ class ScopeWatcher:
             yield None if content is None else self.decrypt_row(image, content)
 
     def _find_bucket_key(self, bucket: str) -> WrappingKey | None:
-        for row in reversed(self._rows.get(bucket, {}).values()):
+        for row in reversed(self._rows.get(bucket, ())):
             with suppress(Corrupt):
                 return self._keys.bucket(row)
         return None
@@ -120,7 +189,7 @@ class ScopeWatcher:
         base backup. While archiving, returns None instead, because a gap in the archive would affect all other buckets.
         """
         deleted_rows = self._deleted_keys.rows(image.bucket, image.stamp) if image.stamp else ()
-        for row in chain(deleted_rows, self._rows.get(image.bucket, {}).values()):
+        for row in chain(deleted_rows, self._rows.get(image.bucket, ())):
             try:
                 owner = encryption_context(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
@@ -128,10 +197,28 @@ class ScopeWatcher:
             except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
                 continue
         # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.
-        if (
-            self._archiving
-            or not image.stamp
-            or any(bucket.name == image.bucket and bucket.created <= image.stamp for bucket in self._latest.buckets)
-        ):
+        bucket = _find(self._latest.buckets, image.bucket)
+        if self._archiving or not image.stamp or (bucket and bucket.created <= image.stamp):
             return None
         raise history_lost_error(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")
+
+
+def _find(items: tuple[_Item, ...], name: str) -> _Item | None:
+    """Searches items that are sorted by name."""
+    index = bisect_left(items, name, key=_get_name)
+    return items[index] if index < len(items) and items[index].name == name else None
+
+
+def _merge(items: tuple[_Item, ...], changed: Mapping[str, _Item | None]) -> tuple[_Item, ...]:
+    """Adds, replaces and removes items, which stay sorted by name."""
+    if not changed:
+        return items
+    merged: list[_Item] = []
+    start = 0
+    for name in sorted(changed):
+        index = bisect_left(items, name, start, key=_get_name)
+        merged += items[start:index]
+        start = index + 1 if index < len(items) and items[index].name == name else index
+        if (item := changed[name]) is not None:
+            merged.append(item)
+    return (*merged, *items[start:])

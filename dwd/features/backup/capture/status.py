@@ -14,22 +14,20 @@ from weakref import WeakSet
 from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, job_name, stamp_ms
-from dwd.base.json_form import to_json
 from dwd.base.units import format_duration, format_time
+from dwd.features.backup.capture.control_drift import ControlDrift
 from dwd.features.backup.capture.inspector import advise_on_problem, describe_problem, inspect_now, read_inspection
 from dwd.features.backup.capture.intervals import CONTINUOUS_RPO_SECONDS
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
     PolicyCursor,
-    control_digest,
     is_recovered_since_base,
     is_source_current,
     policy_cursors,
     read_cursor_hold,
     runs_of,
 )
-from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.catalogue.entries import POLICY_KIND, Policy, policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
@@ -182,7 +180,7 @@ class BackupWatch:
     def __init__(self, dr: DrContext) -> None:
         self.found: list[Status] = []
         self._dr = dr
-        self._digests: dict[Scope, tuple[ScopeWatcher, bytes]] = {}
+        self._drifts: dict[Scope, ControlDrift] = {}
         _watches.add(self)
 
     async def work(self) -> Progress:
@@ -198,11 +196,13 @@ class BackupWatch:
         for name in dr.inspections.latest.keys() - {record.name for record in policies(dr).read_local(dr.meta.view)}:
             del dr.inspections.latest[name]
         compared = [status for status in statuses if status.track.control and not status.target_damage]
-        self._digests = {
-            scope: await self._compute_digest(scope) for scope in {status.policy.scope for status in compared}
-        }
-        for status in compared:
-            await self._record_control_drift(status, self._digests[status.policy.scope][1])
+        scopes = {status.policy.scope for status in compared}
+        self._drifts = {scope: self._drifts.get(scope) or ControlDrift(dr, scope) for scope in scopes}
+        for scope, drift in self._drifts.items():
+            own = [status for status in compared if status.policy.scope == scope]
+            equal = await drift.find_equal({status.track.control for status in own})
+            for status in own:
+                await self._record_control_drift(status, differs=status.track.control not in equal)
         return Progress.IDLE
 
     def measure_inspection_ages(self) -> list[tuple[float, dict[str, str]]]:
@@ -210,20 +210,12 @@ class BackupWatch:
         inspected = (status for status in self.found if status.inspected_unix_ms)
         return [((now - status.inspected_unix_ms) / 1000, {"policy": status.name}) for status in inspected]
 
-    async def _compute_digest(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
-        known = self._digests.pop(scope, None)
-        watcher, digest = known or (ScopeWatcher(self._dr, scope), b"")
-        before = watcher.control
-        await watcher.look()
-        watcher.forget_deleted()
-        return watcher, digest if digest and watcher.control == before else control_digest(to_json(watcher.control))
-
-    async def _record_control_drift(self, status: Status, digest: bytes) -> None:
+    async def _record_control_drift(self, status: Status, *, differs: bool) -> None:
         """Records when the control state was first seen to differ from its backup.
 
         The control state has no changelog from which that time could be read.
         """
-        track, differs = status.track, digest != status.track.control
+        track = status.track
         if differs == (track.control_changed_unix_ms > status.recoverable_unix_ms):
             return
         if (record := await policy_cursors(self._dr).find(status.name)) and record.value == track:

@@ -62,6 +62,7 @@ from dwd.features.backup.capture.spread import (
     divide_keys,
 )
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.control_json import encode_control
 from dwd.features.backup.core.saved import SavedChange, VersionName
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.pace import Pace
@@ -74,6 +75,7 @@ from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, TrimHistory, VersionImage
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.turns import run_in_steps
 
 T = TypeVar("T")
 
@@ -175,12 +177,14 @@ class TreeBuilder:
         a prune.
         """
         await self._watcher.look()
+        saved = None
         if not self._cursor.cut:
             if not self._cursor.previous:
                 await self._scan()
             await self._take_snapshot_point()
+            saved = self._watcher.control
         control = await self._writer.repository.load(self._cursor.control)
-        buckets = {bucket.name for bucket in from_json(SavedControl, control).buckets}
+        buckets = {bucket.name for bucket in (saved or from_json(SavedControl, control)).buckets}
         copier = Copier(self._dr, self._watcher, self._writer.blobs, self._pace)
         copier.started_unix_ms, self._speed = self._cursor.started_unix_ms, Speedometer(self._dr)
         for stream in list(self.streams)[self._cursor.shards_done :]:
@@ -318,7 +322,8 @@ class TreeBuilder:
         self._watcher.forget_deleted()
         cut = await self.use_hold(Hold.take_watermark)
         await self._watcher.look()
-        control = await self._writer.store("control", to_json(self._watcher.control))
+        encoded, _ = await run_in_steps(encode_control(self._watcher.control, self._dr.fingerprints))
+        control = await self._writer.store("control", encoded)
         self._cursor = replace(self._cursor, cut=cut, control=control, seconds_left=None)
 
     async def _replay_stream(self, stream: int, copier: Copier, buckets: set[str]) -> None:

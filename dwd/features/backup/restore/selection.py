@@ -101,7 +101,7 @@ class Selection:
     async def _iter_damaged(self) -> AsyncIterator[Listed]:
         dr, after, scope = self._dr, self._passed, self._spec.scope
         await dr.meta.refresh_view(deadline=dr.deadline())
-        names = [scope.bucket] if scope.bucket else [row.name for page in dr.meta.view.bucket_pages() for row in page]
+        names = [scope.bucket] if scope.bucket else [row.name async for row in dr.meta.view.iter_buckets()]
         for bucket in sorted(name for name in names if name >= after.bucket):
             scan = dr.make_damage_scan(bucket=bucket, prefix=scope.prefix, reads_data=self._spec.pages)
             position = ScanPosition(key=after.key, version=after.version) if bucket == after.bucket else ScanPosition()

@@ -400,7 +400,7 @@ async def test_rpo_counts_a_change_of_control(scene: Scene, *, continuous: bool)
 
 def test_run_names_the_strong_buckets_whose_last_writes_it_may_lack() -> None:
     parts = Mock()
-    parts.meta.view.bucket_pages.return_value = [[SimpleNamespace(name=name) for name in ("local", "strong")]]
+    parts.meta.view.buckets_with_document.return_value = ("local", "strong")
     parts.meta.view.replication = lambda name: Replication(consistency=Consistency(name))
     assert "writes to strong that" in RunKind(parts)._warn_of_strong_buckets("")
     assert not RunKind(parts)._warn_of_strong_buckets("local")

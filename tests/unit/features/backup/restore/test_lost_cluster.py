@@ -21,6 +21,7 @@ from dwd.base.formats.compliance import Framework
 from dwd.base.ids import ClusterId, JobId, Stamp
 from dwd.base.json_form import to_json
 from dwd.base.settings.frameworks import enabled_frameworks
+from dwd.base.work import Work
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.engine.core.values import RuleOverride
@@ -276,13 +277,13 @@ async def test_bucket_is_guarded_when_it_is_restored_under_another_name(lost: Si
 async def test_backup_of_an_earlier_release_is_restored_and_says_what_it_lacks(
     lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def earlier_form(value: object) -> bytes:
-        fields = json.loads(to_json(value))
-        if "local_settings" in fields:
-            del fields["local_settings"], fields["records"], fields["deleted_buckets"], fields["buckets"][0]["settings"]
-        return json.dumps(fields).encode()
+    def earlier_form(control: object, _: object) -> Work[tuple[bytes, bytes]]:
+        yield
+        fields = json.loads(to_json(control))
+        del fields["local_settings"], fields["records"], fields["deleted_buckets"], fields["buckets"][0]["settings"]
+        return json.dumps(fields).encode(), b""
 
-    monkeypatch.setattr(tree_builder, "to_json", earlier_form)
+    monkeypatch.setattr(tree_builder, "encode_control", earlier_form)
     await lost.back_up()
     assert "contains no alert channels" in (await new.node.ended(await restored(new))).result
     assert await new.get("k") == b"1"
