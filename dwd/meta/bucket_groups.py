@@ -28,7 +28,7 @@ class BucketGroups(Generic[K]):
         self._position: int | None = None
 
     def get(self) -> Mapping[K, tuple[str, ...]]:
-        """Returns the groups that have members. A group stays the same object while the journal shows it unchanged."""
+        """Returns the groups that have members. A group is a new object after any change of one of its buckets."""
         changes = self._list_changes(self._position)
         if not changes.is_complete or len(changes.buckets) > REGROUPED_MAX:
             self._groups = {key: names for key, names in self._read_all().items() if names}
@@ -46,9 +46,9 @@ class BucketGroups(Generic[K]):
 
 
 def set_members(names: tuple[str, ...], is_member: Mapping[str, bool]) -> tuple[str, ...]:
-    """Adds and removes names in a sorted tuple. Returns the same object if that changes nothing."""
+    """Adds and removes names in a sorted tuple. Returns the same object only if none of them is or was in it."""
     moved = [name for name, belongs in is_member.items() if belongs != has_member(names, name)]
-    if not moved:
+    if not moved and not any(is_member.values()):
         return names
     members = list(names)
     for name in moved:

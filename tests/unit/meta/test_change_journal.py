@@ -118,3 +118,12 @@ async def test_new_bucket_costs_the_lists_the_same_however_many_exist(store):
     for number in range(60):
         store.add_bucket(f"bucket-{number}")
     assert count_steps("last") < 2 * few
+
+
+async def test_list_is_a_new_object_when_one_of_its_buckets_changes_and_only_then(store):
+    store.add_bucket("one")
+    before = store.view.buckets_with_document("cors")
+    store.send(commands.CreateBucket(name="other", owner="ann", profile="auto"))
+    assert store.view.buckets_with_document("cors") is before
+    store.send(commands.SetBucketDocument(bucket="one", kind="cors", document=b"y"))
+    assert store.view.buckets_with_document("cors") is not before
