@@ -6,9 +6,10 @@ Hazard: a disconnected node never learns of revoked keys, so authentication must
 from __future__ import annotations
 
 import asyncio
+import re
 import threading
 from bisect import bisect_right
-from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Hashable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
@@ -211,13 +212,30 @@ class ControlView:
         return self._read(lambda reader: events.list_events(reader, query))
 
     def buckets_with_document(self, kind: str) -> tuple[str, ...]:
-        """Returns the names of the buckets that have a configuration document of this kind, in sorted order."""
+        """Returns the names of the buckets that have a configuration document of this kind, in sorted order.
+
+        The result is a new object after any change of one of these buckets.
+        """
         if kind not in self._holders:
             self._holders[kind] = self._select_buckets(
                 partial(documents.buckets_with_document, kind=kind),
                 lambda reader, name: kind in _read_documents(reader, name),
             )
         return self._holders[kind].get().get(True, ())
+
+    async def iter_buckets_mentioning(
+        self, kinds: Container[str], texts: Iterable[str], *, after: str = ""
+    ) -> AsyncIterator[str]:
+        """Yields, in name order, the buckets with a document of these kinds that has one of the texts.
+
+        The case of ASCII letters is ignored. It searches all documents, but parses none, and pauses between pages.
+        """
+        pattern = re.compile(b"|".join(re.escape(text.encode().lower()) for text in texts))
+        while rows := self._read(partial(bucket_names.list_documents, after=after)):
+            for name in sorted({name for name, kind, text in rows if kind in kinds and pattern.search(text.lower())}):
+                yield name
+            after = rows[-1][0]
+            await asyncio.sleep(0)
 
     def buckets_by_policy(self) -> Mapping[Policy, tuple[str, ...]]:
         """Returns the sorted names of the buckets with each storage policy. The policies lack the survival goal."""

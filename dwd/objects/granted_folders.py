@@ -59,12 +59,12 @@ async def find_granted_buckets(context: Context, caller: Caller, *, deadline: fl
         for statement in _list_grants(caller, (rights.attached, *rights.limits) if rights else ())
         for pattern in statement.resource_patterns
     }
-    marks, granted = (caller.user.rpartition("/")[2].encode(), b"${"), {}
-    for bucket in sorted({*named, *view.buckets_with_document(POLICY)}):
+    marks, granted = (caller.user.rpartition("/")[2], "${"), {}
+    for bucket in sorted(named.union([name async for name in view.iter_buckets_mentioning((POLICY,), marks)])):
         await asyncio.sleep(0)
         if view.bucket(bucket) is None:
             continue
-        if bucket in named or any(mark in view.documents(bucket).get(POLICY, b"") for mark in marks):
+        if bucket in named or any(mark.encode() in view.documents(bucket).get(POLICY, b"") for mark in marks):
             with suppress(NotFound, Corrupt, InvalidArgument):  # one bucket's damaged rules must not hide all others
                 if folders := list_granted_folders(
                     await load_bucket_access(context, caller, bucket, deadline=deadline)

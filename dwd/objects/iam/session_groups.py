@@ -11,15 +11,14 @@ import asyncio
 from dataclasses import replace
 
 from dwd.base import gates
-from dwd.meta.core.control.state import Part
 from dwd.meta.view import ControlView
 from dwd.objects.access.conditions import GROUPS, GROUPS_KEPT_FOR, Condition
 from dwd.objects.access.context import Context
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import Policy
+from dwd.objects.iam.policy_index import PolicyIndex
 from dwd.objects.iam.sessions import Session
 from dwd.objects.iam.stand_in import stands_in_for_minio
-from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.runtime.turns import run_in_steps
 
 VERSION = gates.SESSION_GROUPS
@@ -27,9 +26,7 @@ VERSION = gates.SESSION_GROUPS
 
 class GroupSelector:
     def __init__(self, view: ControlView) -> None:
-        self._view, self._revision = view, -1
-        self._conditions: dict[str, Condition] = {}
-        self._reading = asyncio.Lock()
+        self._view, self._index = view, PolicyIndex(_find_group_conditions)
 
     async def reduce_groups(self, session: Session) -> Session:
         """Returns the session with fewer groups.
@@ -50,13 +47,7 @@ class GroupSelector:
         return replace(session, claims=tuple(claims.items()))
 
     async def _read_conditions(self) -> dict[str, Condition]:
-        async with self._reading:
-            if (revision := self._view.revision((Part.USERS, Part.BUCKETS))) != self._revision:
-                conditions: dict[str, Condition] = {}
-                async for _, _, policy in read_stored_policies(self._view):
-                    conditions |= _find_group_conditions(policy)
-                self._conditions, self._revision = conditions, revision
-            return self._conditions
+        return {digest: test for _, _, found in await self._index.read(self._view) for digest, test in found.items()}
 
 
 def _find_group_conditions(policy: Policy) -> dict[str, Condition]:

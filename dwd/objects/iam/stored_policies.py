@@ -20,6 +20,10 @@ from dwd.objects.iam.logins import require_username_support
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
 
+CONDITION_MARKS = ("condition", "${", "\\u")
+"""A policy that has none of these texts, in any case, uses no condition key. The last is a JSON escape."""
+_WITH_DOCUMENT = {Entity.POLICY: "policy", Entity.KEY: "key"}
+
 
 async def read_policy_to_store(meta: MetaClient, document: bytes, bucket: str | None) -> Policy:
     """Parses a new policy with the meaning that it has in this store.
@@ -48,12 +52,26 @@ async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, st
         yield kind, name, policy
 
 
+def list_iam_policy_holders(view: ControlView) -> list[tuple[Entity, str]]:
+    """Returns the IAM entities that have a policy document or an inline policy."""
+    with_document = ((kind, name) for kind in _WITH_DOCUMENT for name in view.iam_names(kind, DOCUMENT))
+    return list(dict.fromkeys((*with_document, *view.list_iam_holders(INLINE))))
+
+
+def list_documents_of(view: ControlView, entity: Entity | None, name: str) -> list[tuple[str, str, bytes]]:
+    """Returns the policies of an IAM entity, or of a bucket if `entity` is None, each with its kind and name."""
+    if entity is None:
+        return [("bucket", name, document)] if (document := view.documents(name).get(POLICY)) else []
+    attributes = view.iam_attributes(entity, name)
+    own = (
+        [(_WITH_DOCUMENT[entity], attributes[DOCUMENT])] if entity in _WITH_DOCUMENT and DOCUMENT in attributes else []
+    )
+    inline = [(entity.label, text) for text in select_prefixed(attributes, INLINE).values()]
+    return [(kind, name, text.encode()) for kind, text in (*own, *inline)]
+
+
 def _list_documents(view: ControlView) -> Iterator[tuple[str, str, bytes]]:
-    for kind, entity in (("policy", Entity.POLICY), ("key", Entity.KEY)):
-        for name in view.iam_names(entity, DOCUMENT):
-            yield kind, name, view.iam_attributes(entity, name).get(DOCUMENT, "").encode()
-    for entity, name in view.list_iam_holders(INLINE):
-        for document in select_prefixed(view.iam_attributes(entity, name), INLINE).values():
-            yield entity.label, name, document.encode()
+    for entity, name in list_iam_policy_holders(view):
+        yield from list_documents_of(view, entity, name)
     for name in view.buckets_with_document(POLICY):
-        yield "bucket", name, view.documents(name).get(POLICY, b"")
+        yield from list_documents_of(view, None, name)

@@ -1,9 +1,14 @@
-"""Reads only the names of buckets, for readers that must cover all of them and cannot afford to decode each row."""
+"""Reads little of each bucket, for readers that must cover all buckets and cannot afford to decode each row."""
 
 from __future__ import annotations
 
 from dwd.base.policy import Criticality, Policy, Tier
+from dwd.base.units import MIB
+from dwd.meta.core.control import documents
 from dwd.meta.core.tx import Reader
+
+PAGE_DOCUMENTS = 1_000
+PAGE_BYTES = MIB
 
 
 def group_by_policy(reader: Reader) -> dict[Policy, tuple[str, ...]]:
@@ -17,3 +22,17 @@ def group_by_policy(reader: Reader) -> dict[Policy, tuple[str, ...]]:
         ): tuple(sorted(names.split("/")))
         for profile, tier, criticality, fallback, names in rows
     }
+
+
+def list_documents(reader: Reader, after: str) -> list[tuple[str, str, bytes]]:
+    """Returns a page of (bucket, kind, document), sorted by bucket. It holds all documents of each of its buckets."""
+    if not documents.is_supported(reader):
+        return []
+    rows, size = list[tuple[str, str, bytes]](), 0
+    statement = "SELECT bucket, kind, document FROM bucket_documents WHERE bucket > ? ORDER BY bucket LIMIT ?"
+    for bucket, kind, document in reader.rows(statement, (after, PAGE_DOCUMENTS + documents.KINDS_MAX)):
+        if (len(rows) >= PAGE_DOCUMENTS or size >= PAGE_BYTES) and bucket != rows[-1][0]:
+            break
+        rows.append((bucket, kind, document))
+        size += len(document)
+    return rows
