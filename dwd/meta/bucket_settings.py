@@ -7,11 +7,13 @@ group has already applied it, the shards are still notified again.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Protocol
 
 from dwd.base.errors import Unavailable
+from dwd.base.settings.keys import split_key
 from dwd.meta.core.control.commands import SetBucketAtRest, SetBucketDocument
+from dwd.meta.core.control.rows import SettingRow
 from dwd.meta.core.shard.commands import ShardCommand, UnsealBucket
 from dwd.meta.deletion import Steps
 
@@ -47,3 +49,8 @@ async def send_to_shards(steps: FollowingSteps, bucket: str, command: ShardComma
             await steps.shard(group, command, deadline=deadline)
 
     await steps.following(send, deadline=deadline)
+
+
+def list_configured_buckets(rows: Iterable[SettingRow], setting: str = "") -> set[str]:
+    """Returns the buckets that have a value of their own for the setting, or for any setting if it is empty."""
+    return {split_key(row.name)[1].bucket for row in rows if row.name.startswith(setting)} - {""}

@@ -14,7 +14,7 @@ from dwd.blocks.healing.core.heal_settings import DEADLINE
 from dwd.blocks.healing.core.needs import is_dead
 from dwd.blocks.healing.core.rebuild_floor import compute_rebuild_floors
 from dwd.blocks.placement.core.layout import Layout
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.topology import Topology
 from dwd.meta.client import MetaClient
@@ -74,7 +74,7 @@ class RebuildDeadline:
         at_loss = self._find_layout_at(min(views[device].down_since_ms for device in lost), damaged)
         holders, newest = _list_devices(at_loss), _list_devices(self._topology.layout())
         capacities = {row.device: row.capacity_bytes for row in stored.devices}
-        policies = {policy_of(row, stored) for row in self._meta.view.buckets()}
+        policies = group_buckets_by_policy(self._meta.view)
         floors = compute_rebuild_floors(
             lost_bytes=sum(capacities.get(device, 0) for device in lost),
             survivors={device: capacities.get(device, 0) for device in holders - dead},

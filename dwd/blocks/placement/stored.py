@@ -6,6 +6,7 @@ is how a block is actually stored.
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
@@ -21,14 +22,15 @@ from dwd.blocks.placement.core.losses import fragment_losses
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.meta.bucket_settings import list_configured_buckets
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetHoldings, Holding
 from dwd.meta.usage import iter_bucket_usage
-from dwd.meta.view import ControlView
+from dwd.meta.view import BUCKETS_A_TURN, ControlView
 
 BUCKETS_PER_PAGE = 500
 
@@ -62,12 +64,21 @@ async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: floa
         for holding in await read_block_counts(meta, group, deadline=deadline):
             schemes.setdefault(holding.bucket, Counter())[holding.profile] += holding.blocks
     settings, sizes, totals = meta.view.topology(), Counter[str](), Counter[Load]()
-    policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
+    groups = group_buckets_by_policy(meta.view)
+    policies: dict[str, Policy] = {}
+    for policy, names in groups.items():
+        policies |= dict.fromkeys(names, policy)
     async for held in iter_bucket_usage(meta, policies, deadline=deadline):
         sizes[held.bucket] += held.stored
     block_totals, fragment_totals = Counter[Load](), Counter[Load]()
-    empty = {policy: make_empty_usage(policy, layout, settings) for policy in set(policies.values())}
-    for bucket, policy in policies.items():
+    empty = {policy: make_empty_usage(policy, layout, settings) for policy in groups}
+    configured = list_configured_buckets(settings.settings, AUTO_CONVERT.name)
+    # Of the empty buckets with one policy and no setting of their own, one stands for all.
+    plain = (next((name for name in names if name not in configured), "") for names in groups.values())
+    for number, bucket in enumerate(sorted(policies.keys() & {*plain, *configured, *sizes, *schemes}), 1):
+        if not number % BUCKETS_A_TURN:
+            await asyncio.sleep(0)
+        policy = policies[bucket]
         own = replace(empty[policy], is_kept=not AUTO_CONVERT.effective_value(settings, bucket=bucket))
         counts = schemes.get(bucket) or Counter([own.profile.scheme])
         for scheme, blocks in counts.items():
@@ -116,10 +127,8 @@ def count_single_copy_buckets(view: ControlView, topology: Topology) -> int:
     except Unavailable:
         return 0
     settings = view.topology()
-    policies = Counter(policy_of(row, settings) for row in view.buckets())
-    return sum(
-        count for policy, count in policies.items() if not choose_for_layout(policy, layout, settings).profile.parity
-    )
+    groups = group_buckets_by_policy(view).items()
+    return sum(len(names) for policy, names in groups if not choose_for_layout(policy, layout, settings).profile.parity)
 
 
 if TYPE_CHECKING:  # former names, written by `make former-names`

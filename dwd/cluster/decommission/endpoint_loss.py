@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence, Set
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.regions import Federation, Region, RegionState
-from dwd.base.replication import Consistency
+from dwd.base.replication import REPLICATION, Consistency
 from dwd.base.units import join_first_few
 from dwd.meta import region_routes
 from dwd.meta.core.absences import AbsenceKind, list_absences
@@ -108,8 +108,9 @@ def _list_effects(view: ControlView, federation: Federation, peers: Collection[R
         relay = ", unless another region relays it" if len(senders) < len(federation.peers()) else ""
         yield f"replication from {_join(senders)} to {own.name} would stop{relay}"
     stopped: dict[str, list[Region]] = {}
-    for bucket in view.buckets():
-        settings, pact = view.replication(bucket.name), view.get_strong_config(bucket.name)
+    strong = (pact.bucket for pact in federation.charter.pacts)
+    for bucket in sorted({*view.buckets_with_document(REPLICATION), *filter(view.bucket, strong)}):
+        settings, pact = view.replication(bucket), view.get_strong_config(bucket)
         if pact is not None:
             voters = [region for region in members if region.number in pact.voters]
         elif settings.consistency is Consistency.QUORUM:
@@ -118,7 +119,7 @@ def _list_effects(view: ControlView, federation: Federation, peers: Collection[R
             continue
         has_majority = 2 * (len(voters) - 1) > len(voters)
         if own in voters and not has_majority and (writers := [peer for peer in senders if peer in voters]):
-            stopped[bucket.name] = writers
+            stopped[bucket] = writers
     if stopped:
         where = _join({region for regions in stopped.values() for region in regions})
         yield f"writes in {where} would fail in the buckets that need a quorum of regions: {join_first_few(stopped)}"

@@ -19,7 +19,7 @@ from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.pins.messages import AskPins
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load, Movement
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.policies import predict_drain_conversions
 from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
@@ -120,10 +120,7 @@ class Survey:
 
     def list_buckets_by_policy(self) -> dict[Policy, list[str]]:
         """Returns the names of the buckets that use each redundancy policy."""
-        topology, buckets = self.meta.view.topology(), dict[Policy, list[str]]()
-        for row in self.meta.view.buckets():
-            buckets.setdefault(policy_of(row, topology), []).append(row.name)
-        return buckets
+        return {policy: list(names) for policy, names in group_buckets_by_policy(self.meta.view).items()}
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
         """Returns all of the node's devices, including lost and retired ones."""
@@ -169,5 +166,4 @@ class Survey:
 
 def policies_in_use(view: ControlView) -> dict[Policy, str]:
     """Maps each redundancy policy in use to the name of the first bucket that uses it."""
-    topology = view.topology()
-    return {policy_of(row, topology): row.name for row in reversed(view.buckets())}
+    return {policy: names[0] for policy, names in group_buckets_by_policy(view).items()}

@@ -17,6 +17,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.releases import Release, series_for_active_version
 from dwd.base.units import natural_sort_key
+from dwd.blocks.placement.goals import iter_pages_with_goal
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.assessor import Assessor
 from dwd.features.backup.capture.status import read_policy_status
@@ -109,7 +110,8 @@ class Preflight:
     async def _check_survival(self) -> list[PreflightResult]:
         assessor, aside = Assessor(self._survey), self._survey.aside
         picture = await assessor.picture()
-        verdicts = [verdict for page in self._meta.view.bucket_pages() for verdict in await assessor.check_goals(page)]
+        pages = iter_pages_with_goal(self._meta.view)
+        verdicts = [verdict async for page in pages for verdict in await assessor.check_goals(page)]
         return [
             await aside(partial(checks.check_quorum, picture)),
             await aside(partial(checks.check_survival, picture, verdicts)),

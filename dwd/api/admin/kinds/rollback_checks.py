@@ -86,7 +86,7 @@ async def _list_reused_names(state: StoredState) -> list[str]:
 
 
 async def _list_buckets_of_people(state: StoredState) -> list[str]:
-    return [row.name for page in state.meta.view.bucket_pages() for row in page if is_ldap_user(row.owner)]
+    return [row.name async for row in state.meta.view.iter_buckets() if is_ldap_user(row.owner)]
 
 
 async def _list_keys_in_vault(state: StoredState) -> list[str]:

@@ -61,7 +61,7 @@ async def count_bucket_redundancy(
 
     `silent` names the nodes that did not respond.
     """
-    row = next((row for row in context.meta.view.buckets() if row.name == bucket), None)
+    row = context.meta.view.bucket(bucket)
     if row is None:
         raise NotFound("objects.no_such_bucket", f"bucket {bucket} not found", hint="see `dwctl bucket list`")
     topology = context.meta.view.topology()

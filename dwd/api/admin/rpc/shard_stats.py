@@ -192,6 +192,6 @@ def count_buckets_if_fresh(context: AdminContext) -> int | None:
     """Returns the number of buckets, or None if the local replica of the control group may be stale."""
     try:
         context.meta.freshness.require()
-        return len(context.meta.view.buckets())
+        return context.meta.view.count_buckets()
     except DwError:
         return None

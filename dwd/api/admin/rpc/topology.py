@@ -14,7 +14,7 @@ from dwd.api.admin.rpc.what_if import answer_what_if
 from dwd.base.admission import Admission
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
-from dwd.base.policy import Goal
+from dwd.blocks.placement.goals import list_buckets_with_goal
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -45,7 +45,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
 
     async def ListGoals(self, request: pb.ListGoalsRequest, context: Context) -> pb.ListGoalsReply:
         """Lists the kind of failure that each bucket must survive, and whether it currently would."""
-        meta, goal_of = self._context.meta, self._context.topology.goal
+        meta = self._context.meta
         if request.bucket:
             row = (await meta.read(GetBucket(name=request.bucket), deadline=self._context.deadline())).bucket
             if row is None:
@@ -53,8 +53,8 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
                 raise NotFound("objects.no_such_bucket", message, hint="see `dwctl bucket list`")
             rows = [row]
         else:
-            buckets = (row for page in meta.view.bucket_pages() for row in page if row.name > request.after)
-            rows = list(islice((row for row in buckets if goal_of(row.name) is not Goal.NONE), GOALS_MAX + 1))
+            names = (name for name in list_buckets_with_goal(meta.view) if name > request.after)
+            rows = list(islice(filter(None, map(meta.view.bucket, names)), GOALS_MAX + 1))
         goals = [
             pb.GoalInfo(
                 bucket=aim.bucket,

@@ -19,7 +19,7 @@ from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_B
 from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.placement.core.choice import validate
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.blocks.placement.goals import GOAL, policy_of
+from dwd.blocks.placement.goals import GOAL, policy_of, with_goal
 from dwd.blocks.placement.one_node_writes import ONE_NODE_WRITES, Mode, explain_demand
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.survival.core.goal_check import require_achievable
@@ -59,9 +59,11 @@ def _require_achievable_goal(context: AdminContext, values: Values) -> None:
     if bucket:
         policies = {policy_of(row, values.stored): bucket for row in (meta.view.bucket(bucket),) if row}
     else:
-        rows = (row for row in meta.view.buckets() if GOAL.effective_value(values.stored, bucket=row.name) is goal)
         policies = {Policy(profile=values[DEFAULT_PROFILE], goal=goal): ""}
-        policies |= {policy_of(row, values.stored): row.name for row in rows}
+        for policy, names in meta.view.buckets_by_policy().items():
+            affected = (name for name in reversed(names) if GOAL.effective_value(values.stored, bucket=name) is goal)
+            if example := next(affected, ""):
+                policies[with_goal(policy, goal)] = example
     shards = meta.holders(bucket) if bucket else meta.shards()
     aims = [BucketGoal(bucket=name, policy=policy, shards=shards) for policy, name in policies.items()]
     require_achievable(aims, meta.view.topology(), context.topology.devices().values(), context.topology.layout())

@@ -22,6 +22,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name
 from dwd.base.short_ids import SHORT_CHARS_MIN
 from dwd.base.units import counted
+from dwd.blocks.placement.goals import iter_pages_with_goal
 from dwd.cluster.survival.core.goals import GoalState
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 from dwd.meta.core.control.rows import BucketRow, BucketState
@@ -52,9 +53,8 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     """
     snapshot = await look()
     if wanted == "cluster":
-        whole = await _add_shard_and_goal_reasons(
-            context, _explain_cluster(snapshot), context.meta.shards(), context.meta.view.buckets()
-        )
+        buckets = [row async for page in iter_pages_with_goal(context.meta.view) for row in page]
+        whole = await _add_shard_and_goal_reasons(context, _explain_cluster(snapshot), context.meta.shards(), buckets)
         feature_reasons = [
             reason for reasons in await CLUSTER_REASONS.load_active(context) for reason in reasons(context)
         ]

@@ -16,6 +16,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, hex_id
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.settings.declaration import TIER
+from dwd.base.settings.keys import split_key
 from dwd.base.units import join_first_few
 from dwd.blocks.placement import one_node_writes
 from dwd.blocks.placement.core.choice import (
@@ -188,14 +189,16 @@ class WriteCheck:
 
     def judge_stranded_buckets(self, capacity: Capacity) -> dict[str, Permission]:
         """Returns the buckets whose new blocks would not survive one more loss, and whether they may be written."""
-        return dict(
-            sorted(
-                (bucket, self.judge_one_node_write(bucket, policy, capacity))
-                for policy, buckets in self._snapshot.policies.items()
-                if not predict_write(policy, self._tier, capacity)
-                for bucket in buckets
-            )
-        )
+        configured = {split_key(row.name)[1].bucket for row in self._snapshot.topology.settings}
+        permissions: dict[str, Permission] = {}
+        for policy, buckets in self._snapshot.policies.items():
+            if predict_write(policy, self._tier, capacity):
+                continue
+            if plain := next((bucket for bucket in buckets if bucket not in configured), None):  # it stands for all
+                permissions |= dict.fromkeys(buckets, self.judge_one_node_write(plain, policy, capacity))
+            for bucket in configured.intersection(buckets):
+                permissions[bucket] = self.judge_one_node_write(bucket, policy, capacity)
+        return {bucket: permissions[bucket] for bucket in sorted(permissions)}
 
     def judge_one_node_write(self, bucket: str, policy: Policy, capacity: Capacity) -> Permission:
         """Returns whether a block that `predict_write` rejects would be stored on one node."""

@@ -32,7 +32,7 @@ class Answers:
         self._rows = rows
         row = SimpleNamespace(name="b", policy=Policy(profile="rs-4-2"))
         self.view = SimpleNamespace(
-            buckets=lambda: [row], topology=lambda: SimpleNamespace(spec=Topology, setting=lambda _: "")
+            bucket={row.name: row}.get, topology=lambda: SimpleNamespace(spec=Topology, setting=lambda _: "")
         )
 
     def holders(self, bucket: str) -> list[GroupId]:

@@ -8,7 +8,6 @@ import asyncio
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from types import SimpleNamespace
 from typing import Any
 
 from dwd.base.blocks import StoredBlock
@@ -237,7 +236,7 @@ def kinds(node: JobNode) -> list[JobKind]:
     meta: Any = node
     fleet: Any = WorldFleet(node)
     survey = Survey(meta=meta, topology=ControlTopology(node.id, meta), fleet=fleet, clock=node.clock)
-    meta.buckets = lambda: (SimpleNamespace(name="b", policy=Policy(profile=world_of(node.cluster).profile)),)
+    meta.buckets_by_policy = lambda: {Policy(profile=world_of(node.cluster).profile): ("b",)}
     return [DeviceDrainKind(survey), DeviceUndrainKind(survey), DeviceRetireKind(survey), ScrubKind(meta, fleet)]
 
 

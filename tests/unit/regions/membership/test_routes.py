@@ -95,7 +95,7 @@ def build_view(listeners, *reached, down=(), drained=(), others=("us",), is_prox
         federation=lambda: Federation(own=EU, charter=FederationConfig(identity="f", revision=1, regions=regions)),
         topology=lambda: SimpleNamespace(nodes=nodes, settings=()),
         find_record=lambda path: SimpleNamespace(body=to_json(records[path])) if path in records else None,
-        buckets=lambda: [SimpleNamespace(name="orders"), SimpleNamespace(name="logs")],
+        buckets_with_document=lambda _: ("logs", "orders"),
         replication=lambda name: Replication(consistency=Consistency.QUORUM) if name == "orders" else Replication(),
         get_strong_config=lambda _: None,
     )

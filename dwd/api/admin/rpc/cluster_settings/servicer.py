@@ -24,7 +24,7 @@ from dwd.base.settings.declaration import TIER
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import counted, join_first_few
 from dwd.blocks.placement.core.choice import Choice, choose_profile
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.net.rpc.guard import peer_of
@@ -162,9 +162,9 @@ def _describe_profile_changes(context: AdminContext, proposal: Proposal) -> Iter
         return before, after
 
     buckets: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
-    for row in context.meta.view.buckets():
-        buckets[compare_profiles(policy_of(row, proposal.after))].append(row.name)
-    described = {join_first_few(names, BUCKETS_NAMED): move for move, names in buckets.items()}
+    for policy, names in group_buckets_by_policy(context.meta.view, proposal.after).items():
+        buckets[compare_profiles(policy)] += names
+    described = {join_first_few(sorted(names), BUCKETS_NAMED): move for move, names in buckets.items()}
     described["new buckets"] = compare_profiles(Policy(profile=DEFAULT_PROFILE.effective_value(proposal.after)))
     lines = [
         f"New objects in {bucket_names} will be stored as {new} instead of {old}."
