@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.buckets import iter_buckets
 from dwctl.context import ClusterContext, find_cluster, list_contexts
 from dwctl.files import write_atomically
 from dwctl.users import iter_users
@@ -60,10 +61,7 @@ def _list_devices(client: AdminClient) -> Values:
 
 
 def _list_buckets(client: AdminClient) -> Values:
-    return (
-        (bucket.name, "bucket")
-        for bucket in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-    )
+    return ((bucket.name, "bucket") for bucket in iter_buckets(client, without_usage=True))
 
 
 def _list_users(client: AdminClient) -> Values:

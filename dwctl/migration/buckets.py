@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from dwctl.buckets import iter_buckets
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_lifecycle import translate_lifecycle
 from dwctl.migration.plan import Plan
@@ -43,10 +44,7 @@ class BucketPlanner:
         client = plan.client
         self._copying = [f"copying from {address}" for address in source.addresses]
         self._finished = [f"finished from {address}" for address in source.addresses]
-        self._existing = {
-            bucket.name: bucket
-            for bucket in client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-        }
+        self._existing = {bucket.name: bucket for bucket in iter_buckets(client)}
         named = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys
         self._named_keys = {key.name for key in named}
         classes = client.ask(client.lifecycle.ListStorageClasses, client.lifecycle_pb.ListStorageClassesRequest())

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 
 from dwd.base.errors import Corrupt, InvalidArgument
+from dwd.base.frozen import frozen
 from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
+from dwd.objects.access.context import Context as Variables
 from dwd.objects.access.decide import BucketRules, Reason, decide_access, decide_cluster_access
 from dwd.objects.access.stored_format import ACL, POLICY
+from dwd.objects.access.texts import fill_variables
 from dwd.objects.authorisation import add_node_facts, build_access_request, require_allowed
 from dwd.objects.context import Context, bucket_info, require_region_not_removed
+from dwd.objects.iam.stored_policies import CONDITION_MARKS
 from dwd.objects.values import BucketInfo, Caller
 
 PAGE = 1_000
@@ -24,10 +29,15 @@ _SHOWING = (Action.LIST_BUCKET, Action.GET_BUCKET_LOCATION)
 MinIO's `readonly` policy allows GetBucketLocation but not ListBucket.
 """
 _ANY_USER = "*"
+_NOT_LITERAL = re.compile(r"[*?$/]")
 
 
-async def list_visible_buckets(context: Context, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
+async def list_visible_buckets(
+    context: Context, caller: Caller, *, deadline: float, after: str = "", prefix: str = "", limit: int = 0
+) -> tuple[BucketInfo, ...]:
     """Returns the buckets that the caller can see, sorted by name. An administrator sees all.
+
+    The names follow `after` and start with `prefix`. A `limit` of 0 means all.
 
     Raises PermissionDenied if a policy denies the listing.
     """
@@ -44,13 +54,22 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
         request.action, request.principal, "", request.context
     )
     view, sees_all = context.meta.view, decision.allowed and (caller.admin or explicit_allow)
-    shared = set() if sees_all else {*view.buckets_with_document(POLICY), *view.buckets_with_document(ACL)}
+    starts = {""} if sees_all or caller.admin else _list_granted_starts(caller, request.context)
+    pages = _BucketPages(context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE), deadline=deadline)
     visible = []
-    async for row in _iter_bucket_rows(context, "" if sees_all or shared or caller.rights else caller.user, deadline):
+    async for row in pages.iter_rows() if "" in starts else _iter_candidates(pages, caller, starts):
         is_own = decision.allowed and row.owner == caller.user and request.may_own
-        may_be_shown = caller.rights or (row.name in shared and _mentions_user(view.documents(row.name), caller.user))
-        if sees_all or is_own or (may_be_shown and await _is_visible_to_caller(context, caller, row)):
+        if (
+            sees_all
+            or is_own
+            or (
+                (caller.rights or _mentions_user(view.documents(row.name), caller.user))
+                and await _is_visible_to_caller(context, caller, row)
+            )
+        ):
             visible.append(bucket_info(row))
+            if len(visible) == limit:
+                break
     return tuple(visible)
 
 
@@ -64,16 +83,62 @@ async def list_own_buckets(context: Context, caller: Caller, *, deadline: float)
     return [bucket for bucket, row in rows if row and await _is_visible_to_caller(context, caller, row)]
 
 
-async def _iter_bucket_rows(context: Context, owner: str, deadline: float) -> AsyncIterator[BucketRow]:
-    after, more = "", True
-    while more:
-        answer = await context.meta.read(ListBuckets(owner=owner, after=after, limit=PAGE), deadline=deadline)
-        for count, row in enumerate(answer.buckets, 1):
-            after = row.name
+@frozen
+class _BucketPages:
+    """Reads the buckets whose names follow `after` and start with `prefix`."""
+
+    context: Context
+    after: str
+    prefix: str
+    size: int
+    deadline: float
+
+    @property
+    def start(self) -> str:
+        """The cursor from which to read. It sorts just before `prefix`."""
+        last = self.prefix[-1:]
+        return max(self.after, f"{self.prefix[:-1]}{chr(ord(last) - 1)}~" if " " < last <= "~" else self.prefix[:-1])
+
+    async def iter_rows(self, owner: str = "") -> AsyncIterator[BucketRow]:
+        after, more, size = self.start, True, self.size
+        while more:
+            query = ListBuckets(owner=owner, after=after, limit=size)
+            answer = await self.context.meta.read(query, deadline=self.deadline)
+            for count, row in enumerate(answer.buckets, 1):
+                after = row.name
+                if row.name.startswith(self.prefix):
+                    yield row
+                elif row.name > self.prefix:
+                    return
+                if not count % BUCKETS_A_TURN:
+                    await asyncio.sleep(0)
+            more, size = answer.more and bool(answer.buckets), PAGE
+
+
+def _list_granted_starts(caller: Caller, variables: Variables) -> set[str]:
+    """Returns texts such that every bucket that the caller's own policies may allow starts with one of them."""
+    starts = set[str]()
+    for statement in caller.rights.attached.statements if caller.rights else ():
+        if statement.allows and not statement.actions.isdisjoint(_SHOWING):
+            patterns = () if statement.other_resources else statement.resource_patterns
+            starts.update(_NOT_LITERAL.split(fill_variables(text, variables))[0] for text in patterns or ("*",))
+    return starts
+
+
+async def _iter_candidates(pages: _BucketPages, caller: Caller, starts: set[str]) -> AsyncIterator[BucketRow]:
+    """Yields, in name order, the buckets that the caller owns, that start with one of `starts`, or that may name it."""
+    view = pages.context.meta.view
+    rows = {row.name: row async for row in pages.iter_rows(caller.user)}
+    for start in starts:
+        if start.startswith(pages.prefix) or pages.prefix.startswith(start):
+            rows |= {row.name: row async for row in replace(pages, prefix=max(start, pages.prefix)).iter_rows()}
+    marks = (re.split("[/:]", caller.user)[-1], *CONDITION_MARKS) if caller.rights else (caller.user,)
+    shared = [name async for name in view.iter_buckets_mentioning((POLICY, ACL), marks, after=pages.start)]
+    for count, name in enumerate(sorted({*rows, *shared}), 1):
+        if name.startswith(pages.prefix) and (row := rows.get(name) or view.bucket(name)):
             yield row
-            if not count % BUCKETS_A_TURN:
-                await asyncio.sleep(0)
-        more = answer.more and bool(answer.buckets)
+        if not count % BUCKETS_A_TURN:
+            await asyncio.sleep(0)
 
 
 def _mentions_user(documents: Mapping[str, bytes], user: str) -> bool:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl import forms
+from dwctl.buckets import iter_buckets
 from dwctl.commands.cluster.what_if import DeviceOption, MetadataDiskOption, NodeOption, RackOption, ZoneOption
 from dwctl.key_lists import print_key_list
 from dwctl.output import DOCUMENTS, Output, print_stderr
@@ -161,8 +162,7 @@ def _list_buckets(client: Client, *, of_trash: bool) -> list[str]:
             if page.next_after <= asked.after:
                 return list(names)
             asked.after = page.next_after
-    request = client.pb.ListBucketsRequest(without_usage=True)
-    return [each.name for each in client.ask(client.stub.ListBuckets, request).buckets]
+    return [each.name for each in iter_buckets(client, without_usage=True)]
 
 
 def _name_version(version: heal_pb2.DamagedVersion) -> str:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dwctl.buckets import iter_buckets
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.commands.cluster import bucket_survive
@@ -83,7 +84,7 @@ def create(
 @app.command("list", epilog="Example: dwctl bucket list --json")
 def list_(client: Client, sink: Output) -> None:
     """List buckets with their object counts and sizes."""
-    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    buckets = list(iter_buckets(client))
     columns = (
         "name",
         Column(name="owner", rank=1),
@@ -102,7 +103,7 @@ def list_(client: Client, sink: Output) -> None:
 @app.command(epilog="Example: dwctl bucket show photos")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a bucket's usage, and how and why its data is stored that way."""
-    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
+    buckets = iter_buckets(client, name=name)
     bucket = next((b for b in buckets if b.name == name), None)
     if bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {name} not found", hint="see `dwctl bucket list`")

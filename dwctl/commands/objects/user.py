@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from dwctl.buckets import iter_buckets
 from dwctl.commands.objects.key import describe_key_state
 from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
@@ -68,8 +69,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     user = next((each for each in users if each.name == name or each.ldap_login.casefold() == login), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
-    buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-    owned = [bucket.name for bucket in buckets if bucket.owner == user.name]
+    owned = [bucket.name for bucket in iter_buckets(client, owner=user.name, without_usage=True)]
     title = "administrator" if user.admin else "user"
     state = "enabled" if user.enabled else "disabled"
     lines = [f"{title} {user.name}, {state}, created {format_utc(user.created_unix_ms)}"]

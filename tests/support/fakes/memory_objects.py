@@ -217,10 +217,11 @@ class MemoryObjects:
             raise Conflict("meta.document_changed", "the document changed meanwhile")
         documents[kind] = document
 
-    async def buckets(self, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
-        return tuple(
-            one.info for name, one in sorted(self._buckets.items()) if caller.admin or one.info.owner == caller.user
-        )
+    async def buckets(
+        self, caller: Caller, *, deadline: float, after: str = "", prefix: str = "", limit: int = 0
+    ) -> tuple[BucketInfo, ...]:
+        named = (one.info for name, one in sorted(self._buckets.items()) if name > after and name.startswith(prefix))
+        return tuple(info for info in named if caller.admin or info.owner == caller.user)[: limit or None]
 
     async def put(
         self,

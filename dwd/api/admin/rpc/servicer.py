@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Mapping
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.api.admin import bucket_owner, joins, keys, profiles, users
@@ -22,10 +23,10 @@ from dwd.meta.core.control.iam.details import DESCRIPTION, IAM_API, KEY_NAME
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, LDAP_LOGIN, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
-from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
+from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
 from dwd.meta.usage import iter_bucket_usage
-from dwd.meta.view import ControlView
+from dwd.meta.view import BUCKETS_A_TURN, ControlView
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
@@ -117,16 +118,14 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def ListBuckets(self, request: pb.ListBucketsRequest, context: Context) -> pb.ListBucketsReply:
         deadline = self._context.deadline()
         peer = peer_of(context)
-        scope, buckets = (
-            scope_of(self._context.meta.view, peer.name, peer.key),
-            await self._list_buckets(request, deadline),
-        )
-        visible = {
-            info.name: _describe_bucket(info, self._context) for info in buckets if is_bucket_in_scope(scope, info.name)
-        }
+        scope = scope_of(self._context.meta.view, peer.name, peer.key)
+        rows, more = await self._list_buckets(request, deadline, scope)
+        described = (_describe_bucket(bucket_info(row), self._context) for row in rows)
+        visible = {bucket.name: bucket for bucket in await run_in_steps(collect(described, BUCKETS_A_TURN))}
         if not request.without_usage:
             await self._add_usage(visible, deadline)
-        return pb.ListBucketsReply(buckets=visible.values())
+        next_after = rows[-1].name if more and request.page_size else ""
+        return pb.ListBucketsReply(buckets=visible.values(), next_after=next_after)
 
     async def GetBucket(self, request: pb.GetBucketRequest, context: Context) -> pb.Bucket:
         deadline = self._context.deadline()
@@ -146,12 +145,23 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             bucket.packed_bytes += used.packed
             bucket.stored_bytes += used.stored
 
-    async def _list_buckets(self, request: pb.ListBucketsRequest, deadline: float) -> Iterable[BucketInfo]:
-        if request.limit:
-            query = ListBuckets(after=request.after, limit=min(request.limit, LIST_PAGE_MAX))
-            return map(bucket_info, (await self._context.meta.read(query, deadline=deadline)).buckets)
-        all_buckets = await self._context.objects.buckets(OPERATOR, deadline=deadline)
-        return (info for info in all_buckets if info.name > request.after)
+    async def _list_buckets(
+        self, request: pb.ListBucketsRequest, deadline: float, scope: Sequence[str]
+    ) -> tuple[list[BucketRow], bool]:
+        """Returns the requested buckets within the operator's scope, and whether more may follow."""
+        meta, limit = self._context.meta, min(request.page_size or request.limit, LIST_PAGE_MAX)
+        if request.name:
+            row = (await meta.read(GetBucket(name=request.name), deadline=deadline)).bucket
+            is_wanted = row and row.name > request.after and request.owner in {"", row.owner}
+            return [row] if row and is_wanted and is_bucket_in_scope(scope, row.name) else [], False
+        after, more, rows = request.after, True, list[BucketRow]()
+        while more and not 0 < limit <= len(rows):
+            query = ListBuckets(owner=request.owner, after=after, limit=limit if limit and not scope else LIST_PAGE_MAX)
+            page = await meta.read(query, deadline=deadline)
+            rows += (row for row in page.buckets if is_bucket_in_scope(scope, row.name))
+            after, more = page.buckets[-1].name if page.buckets else after, page.more
+            await asyncio.sleep(0)
+        return rows[: limit or None], more or 0 < limit < len(rows)
 
     async def PutObject(self, request_iterator: AsyncIterator[pb.PutObjectRequest], context: Context) -> pb.Object:
         return await objects.put(self._context, request_iterator)

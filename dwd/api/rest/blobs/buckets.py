@@ -16,6 +16,7 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.errors import AlreadyExists
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.objects.access.token_scopes import Need, covers_bucket, roles_for
+from dwd.objects.bucket_listing import PAGE
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.values import BucketInfo
 
@@ -91,11 +92,12 @@ DELETE = Operation(
 async def handle_list(exchange: Exchange) -> Reply:
     """Lists the buckets that the caller may use."""
     query = BucketQuery.read(exchange.head.pairs)
-    visible = [
-        info
-        for info in await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
-        if info.name > query.after and covers_bucket(exchange.bearer.scopes, info.name)
-    ]
+    after, more, visible = query.after, True, list[BucketInfo]()
+    while more and len(visible) <= query.limit:
+        limit = query.limit + 1 if after == query.after else max(query.limit + 1, PAGE)
+        found = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline(), after=after, limit=limit)
+        visible += (info for info in found if covers_bucket(exchange.bearer.scopes, info.name))
+        after, more = found[-1].name if found else after, len(found) == limit
     page = visible[: query.limit]
     document = BucketPage(
         buckets=[bucket_of(info) for info in page], next=page[-1].name if len(visible) > len(page) else None

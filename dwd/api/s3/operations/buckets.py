@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.bucket_access import read_ownership_header
@@ -35,8 +36,9 @@ CreateBucket, which then applies the missing options.
 async def handle_list(exchange: Exchange) -> Reply:
     """Handles ListBuckets (GET /)."""
     query = read_buckets_query(exchange.head.query, exchange.options.region)
-    buckets = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
-    if not buckets and (rights := exchange.caller.rights) and rights.as_minio:
+    list_buckets = partial(exchange.objects.buckets, exchange.caller, deadline=exchange.deadline())
+    buckets = await list_buckets(after=query.after, prefix=query.prefix, limit=query.limit + 1)
+    if not buckets and (rights := exchange.caller.rights) and rights.as_minio and not await list_buckets(limit=1):
         request = build_access_request(exchange.caller, Action.LIST_ALL_MY_BUCKETS, "")
         require_allowed(request.action, decide_cluster_access(request))
     return xml_reply(await run_in_steps(buckets_document(query, buckets, exchange.caller.user)))
