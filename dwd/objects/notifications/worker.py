@@ -58,7 +58,8 @@ class NotifyWorker:
     ) -> None:
         self._meta, self._clock, self._tasks, self._poster = meta, clock, tasks, poster
         self._webhook_of, self._region = webhook_of, region
-        self._rules: tuple[Sequence[str], RulesOf] = ((), {})
+        self._rules: RulesOf = {}
+        self._changes_position: int | None = None
         """The cached names and rules of the buckets that have notification rules."""
         self._outboxes = Outboxes(meta, clock)
         self._queues: dict[str, list[Queue]] = {}
@@ -77,19 +78,17 @@ class NotifyWorker:
 
         A change to the cluster-wide metadata, such as a new rule, wakes the worker early.
         """
-        return LOOK_SECONDS if self._rules[1] or self._queues else REST_SECONDS
+        return LOOK_SECONDS if self._rules or self._queues else REST_SECONDS
 
     async def work(self) -> Progress:
         """Starts a delivery task for each idle webhook, and waits briefly for all to end. Raises the first failure."""
-        names = self._meta.view.buckets_with_document(KIND)
-        if names is not self._rules[0]:
-            self._rules = (names, await run_in_steps(self._read_bucket_rules(names)))
+        await self._follow_rules()
         outboxes, self._queues = await self._outboxes.read_all_queues(), {}
         for group, queues in outboxes.items():
             for queue in queues:
                 self._queues.setdefault(queue.webhook, []).append((group, queue.bucket))
         if any(map(self._meta.leads, self._meta.shards())):
-            names_in_use = {*self._rules[1], *self._queues, *self._senders}
+            names_in_use = {*self._rules, *self._queues, *self._senders}
             webhooks = ((name, self._webhooks.setdefault(name, WebhookDestination())) for name in names_in_use)
             start_rounds(webhooks, self._deliver, self._tasks, name=self.name)
         deliveries = [state.task for state in self._webhooks.values() if state.task and not state.task.done()]
@@ -120,7 +119,7 @@ class NotifyWorker:
         """Sends one message per queue, unless the webhook is in backoff. Returns whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
         rules, queues, sender = (
-            self._rules[1].get(name, {}),
+            self._rules.get(name, {}),
             self._queues.get(name, []),
             self._get_or_create_sender(name),
         )
@@ -154,6 +153,20 @@ class NotifyWorker:
                 meta=self._meta, clock=self._clock, poster=self._poster, region=self._region, name=name
             )
         return self._senders[name]
+
+    async def _follow_rules(self) -> None:
+        """Reads the rules of the buckets that changed. A running delivery keeps the rules that it began with."""
+        changes = self._meta.view.list_changes(self._changes_position)
+        if not changes.is_complete:
+            self._rules = await run_in_steps(self._read_bucket_rules(self._meta.view.buckets_with_document(KIND)))
+        elif changes.buckets:
+            rules = dict(await run_in_steps(self._read_bucket_rules(sorted(changes.buckets))))
+            for webhook, known in self._rules.items():
+                if webhook in rules or not known.keys().isdisjoint(changes.buckets):
+                    kept = {bucket: own for bucket, own in known.items() if bucket not in changes.buckets}
+                    rules[webhook] = {**kept, **rules.get(webhook, {})}
+            self._rules = {webhook: by_bucket for webhook, by_bucket in {**self._rules, **rules}.items() if by_bucket}
+        self._changes_position = changes.position
 
     def _read_bucket_rules(self, names: Sequence[str]) -> Work[RulesOf]:
         """Reads the rules of the buckets `names`."""
