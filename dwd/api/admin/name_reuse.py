@@ -97,8 +97,8 @@ async def _clear_buckets(context: AdminContext, name: str, *, is_new: bool) -> b
         _log.info("removed the grants of a deleted user or role", name=name, bucket=bucket, kind=kind)
         return True
 
-    for kind in (POLICY, ACL):
-        for bucket in meta.view.buckets_with_document(kind):
+    async for bucket in meta.view.iter_buckets_mentioning((POLICY, ACL), (spelling.decode(), "\\u")):
+        for kind in (POLICY, ACL):
             with suppress(NotFound):  # the bucket was deleted meanwhile
                 what, attempt = f"the {kind} of {bucket}", partial(clear, bucket, kind)
                 had_grants |= await retry_on_conflict(what, attempt, conflict="meta.document_changed")

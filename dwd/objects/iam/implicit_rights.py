@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -36,11 +35,7 @@ class ImplicitRight:
 
 async def find_implicit_rights(view: ControlView, users: Iterable[str]) -> AsyncIterator[ImplicitRight]:
     """Yields the rights beyond their policies of those enabled local users who have a policy."""
-    reader, owned = PolicyReader(view), defaultdict[str, list[str]](list)
-    for page in view.bucket_pages():
-        for row in page:
-            owned[row.owner].append(row.name)
-        await asyncio.sleep(0)
+    reader = PolicyReader(view)
     for name in users:
         user, attributes = view.user(name), view.iam_attributes(Entity.USER, name)
         if user and user.standing is Standing.ENABLED and LDAP_LOGIN not in attributes:
@@ -48,7 +43,7 @@ async def find_implicit_rights(view: ControlView, users: Iterable[str]) -> Async
             if rights and any(statement.allows for statement in rights.attached.statements):
                 caller = Caller(user=name, access_key="", admin=user.admin, rights=rights)
                 by_policy = replace(caller, admin=False, rights=replace(rights, creates_buckets=False, may_own=False))
-                for right in _compare(caller, by_policy, owned[name]):
+                for right in _compare(caller, by_policy, [row.name async for row in view.iter_buckets(name)]):
                     yield right
         await asyncio.sleep(0)
 
