@@ -45,6 +45,7 @@ def describe_installation(node_context: NodeContext) -> Installation:
         loopback=settings.advertise.is_loopback,
         descriptors_needed=node_context.descriptors.needed,
         bulk_sockets_max=node_context.descriptors.bulk,
+        grpc_connections_max=node_context.descriptors.grpc,
         gateway_workers=settings.gateway.workers,
         shard_processes=choose_shard_processes(settings),
         device_processes=len(settings.devices) if settings.blocks.device_processes else 0,

@@ -12,7 +12,7 @@ from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
-from dwd.blocks.rpc.client import LANE
+from dwd.blocks.rpc.client import EXCHANGE, LANE
 from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
@@ -103,7 +103,7 @@ class Network:
         cls, directory: Directory, node_context: NodeContext, membership: Membership, address_table: AddressTable
     ) -> Network:
         """Builds the components. `directory` gives the addresses to dial, and `membership` decides who may call."""
-        bounds = node_context.settings.limits
+        bounds, lane = node_context.settings.limits, node_context.settings.rpc.bulk.method(LANE)
         routes = Routes(
             address_table.node,
             node_context.identity.credential,
@@ -120,7 +120,10 @@ class Network:
             limits=Limits(
                 calls_max=bounds.calls_max,
                 calls_per_peer_max=bounds.calls_per_peer_max,
-                uncounted_streams=frozenset({node_context.settings.rpc.bulk.method(LANE)}),
+                calls_grow="calls_max" not in bounds.model_fields_set,
+                uncounted_streams=frozenset({lane}),
+                bulk_streams=frozenset({lane, EXCHANGE}),
+                count_peers=lambda: max(0, len(membership.get_committed_addresses()) - 1),
                 connections_max=node_context.descriptors.grpc,
                 wide_area=True,
             ),

@@ -66,3 +66,9 @@ class Limits:
     """The most TCP connections, including those still in the handshake. Further ones are closed on arrival."""
     wide_area: bool = False
     """Whether callers may be behind slow links. They then get more time to answer a ping."""
+    bulk_streams: frozenset[str] = frozenset()
+    """The streaming methods for bulk data. They leave a share of the connections and calls to Raft and operators."""
+    count_peers: Callable[[], int] | None = None
+    """Returns the current number of other nodes, for which connections are reserved."""
+    calls_grow: bool = False
+    """Whether the streams that other nodes keep open come on top of `calls_max`."""

@@ -9,6 +9,7 @@ Invariant: a channel to a node connects only to a server whose certificate names
 from __future__ import annotations
 
 import asyncio
+import gc
 import socket
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager, suppress
@@ -24,6 +25,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN, node_server_name
+from dwd.net.rpc.connection_shares import NO_ROOM
 from dwd.net.rpc.options import channel_options
 from dwd.runtime.tasks import Tasks
 
@@ -35,6 +37,8 @@ TIMEOUT_MICROSECONDS_MIN = 50_000
 """The minimum retransmission timeout. It exceeds the 40 ms for which the peer may delay an acknowledgment."""
 CHANNELS_MAX = 10_000
 CLOSE_GRACE_SECONDS = 1.0
+REFUSED_SECONDS = 5.0
+COLLECT_PAUSE_SECONDS = 0.5
 TUNING_PAUSE_SECONDS = 1.0
 TUNNEL = "unix-abstract:"
 """The address prefix of a node that is reached through a tunnel (`dwd.net.rpc.routes`)."""
@@ -68,7 +72,8 @@ class _CachedChannel:
 class Channels:
     """Caches the gRPC channels to other nodes, for one event loop.
 
-    `on_silence` is called whenever a node is reported as unresponsive with `suspect`.
+    `on_silence` is called whenever a node is reported as unresponsive with `suspect`. With `only_data`, the channels
+    carry nothing but fragments, as in a child process. They then give up connections that are refused or idle.
     """
 
     def __init__(
@@ -77,8 +82,10 @@ class Channels:
         directory: Directory,
         *,
         on_silence: Callable[[NodeId, bool], None] = lambda *_: None,
+        only_data: bool = False,
     ) -> None:
-        self._on_silence = on_silence
+        self._on_silence, self._only_data = on_silence, only_data
+        self._refused: set[NodeId] = set()
         self.credential, self._credentials = credential, channel_credentials(credential)
         self._directory = directory
         self._kept: dict[tuple[str, ChannelKind], _CachedChannel] = {}
@@ -86,9 +93,12 @@ class Channels:
         self._closed = False
         self._to_tune: set[str] = set()
         self._tuning: asyncio.Task[None] | None = None
+        self._collecting: asyncio.Task[None] | None = None
 
     def to(self, node_id: NodeId, lane: ChannelKind = ChannelKind.URGENT) -> grpc.aio.Channel:
-        """Returns the channel to a node. Raises NotFound if the node's address is unknown."""
+        """Returns the channel to a node. Raises NotFound for an unknown node, and Unavailable after `back_off`."""
+        if node_id in self._refused:
+            raise Unavailable(NO_ROOM, "the node has no room for another gRPC connection", hint="run `dwctl doctor`")
         return self._get_or_open(node_server_name(node_id), self._directory.address(node_id), lane)
 
     def get_channel_at(self, address: str) -> grpc.aio.Channel:
@@ -138,6 +148,18 @@ class Channels:
             if cached is not None:
                 self._close_later(cached, leave_seconds)
 
+    def back_off(self, node_id: NodeId) -> None:
+        """Closes the connection to a node that has no room for it, and opens none for REFUSED_SECONDS.
+
+        A daemon keeps its connections. The node reserves them, and they also carry Raft's snapshots.
+        """
+        if self._only_data and not self._closed and node_id not in self._refused:
+            self._refused.add(node_id)
+            _ = asyncio.get_running_loop().call_later(REFUSED_SECONDS, self._refused.discard, node_id)
+            self.forget(node_id, leave_seconds=0)
+            if self._collecting is None or self._collecting.done():
+                self._collecting = self._tasks.spawn(_collect_ended_calls(), name="collect")
+
     def renew(self, credential: Credential, *, leave_seconds: float = CLOSE_GRACE_SECONDS) -> None:
         """Replaces all channels so that they use a new certificate.
 
@@ -173,7 +195,8 @@ class Channels:
             self._close_later(cached)
         elif len(self._kept) >= CHANNELS_MAX:
             raise Busy("rpc.too_many_channels", f"this node has {CHANNELS_MAX} channels open")
-        channel = grpc.aio.secure_channel(address, self._credentials, options=channel_options(server_name))
+        options = channel_options(server_name, close_idle=self._only_data)
+        channel = grpc.aio.secure_channel(address, self._credentials, options=options)
         self._kept[cache_key] = _CachedChannel(address=address, channel=channel)
         return channel
 
@@ -193,6 +216,12 @@ def channel_credentials(credential: Credential) -> grpc.ChannelCredentials:
         private_key=credential.key,
         certificate_chain=credential.certificate,
     )
+
+
+async def _collect_ended_calls() -> None:
+    """Frees ended calls that are in reference cycles. gRPC keeps a closed channel's connection while one exists."""
+    await asyncio.sleep(COLLECT_PAUSE_SECONDS)
+    _ = gc.collect()
 
 
 def _log_task_failure(task: str, error: BaseException) -> None:

@@ -179,7 +179,7 @@ class Guard(grpc.aio.ServerInterceptor):
             try:
                 peer = await self._admit(method, context, request)
                 try:
-                    stream = LiveCall(peer, _get_current_task(), method)
+                    stream = LiveCall(peer, _get_current_task(), method, connection=context.peer())
                     self._live.add_stream(stream)
                     return await behaviour(request, context)
                 finally:

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from dwd.base.errors import Busy, DwError
+from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.admission import Limits
+from dwd.net.rpc.connection_shares import NO_ROOM, count_bulk_connections
+
+STREAMS_A_PEER = 8
+"""An upper bound on the streams that another daemon keeps open: for Raft, metadata and fragments."""
+STREAMS_A_CONNECTION = 2
+"""The fragment streams that a child process of another node runs over gRPC if it gets no bulk socket."""
 
 
 @dataclass(slots=True, eq=False)
@@ -19,6 +26,7 @@ class LiveCall:
     task: asyncio.Task[object]
     method: str = ""
     ended_by: DwError | None = None
+    connection: str = ""
 
 
 class LiveCalls:
@@ -30,6 +38,10 @@ class LiveCalls:
         self._by_peer: dict[str, int] = {}
         self._streams: dict[tuple[Peer, str], set[LiveCall]] = {}
         """The streams by peer and method. A peer may have hundreds, which a periodic sweep judges together."""
+        self._bulk_connections = Counter[str]()
+        """The number of bulk streams on each connection that has any, by the caller's address and port."""
+        self._bulk_calls = 0
+        """The bulk streams that count toward the limit of calls."""
 
     @property
     def total(self) -> int:
@@ -45,10 +57,8 @@ class LiveCalls:
 
     def add_call(self, peer: Peer) -> None:
         """Counts a new call. If a limit is reached, raises Busy and does not count the call."""
-        if self._total >= self._limits.calls_max:
-            raise Busy(
-                "rpc.too_many_calls", f"this node has reached its limit of {self._limits.calls_max} concurrent calls"
-            )
+        if self._total >= self._limits.calls_max and self._total >= (limit := self._compute_calls_max()):
+            raise Busy("rpc.too_many_calls", f"this node has reached its limit of {limit} concurrent calls")
         peer_calls = self._by_peer.get(peer.name, 0)
         if peer_calls >= self._limits.calls_per_peer_max:
             raise Busy(
@@ -67,10 +77,20 @@ class LiveCalls:
             del self._by_peer[peer.name]
 
     def add_stream(self, stream: LiveCall) -> None:
+        """Tracks a stream. Raises Busy or Unavailable instead if bulk data would take more than its share."""
+        if stream.method in self._limits.bulk_streams:
+            self._require_room_for_bulk(stream)
+            self._bulk_connections[stream.connection] += 1
+            self._bulk_calls += self.counts(stream.method)
         self._streams.setdefault((stream.peer, stream.method), set()).add(stream)
 
     def remove_stream(self, stream: LiveCall) -> None:
         alike = self._streams.get((stream.peer, stream.method), set())
+        if stream in alike and stream.method in self._limits.bulk_streams:
+            self._bulk_calls -= self.counts(stream.method)
+            self._bulk_connections[stream.connection] -= 1
+            if not self._bulk_connections[stream.connection]:
+                del self._bulk_connections[stream.connection]
         alike.discard(stream)
         if not alike:
             _ = self._streams.pop((stream.peer, stream.method), None)
@@ -90,3 +110,20 @@ class LiveCalls:
             stream.ended_by = error
             stream.task.cancel()
         return len(ending)
+
+    def _require_room_for_bulk(self, stream: LiveCall) -> None:
+        if stream.connection not in self._bulk_connections:
+            allowed = count_bulk_connections(self._limits.connections_max, self._count_peers())
+            if len(self._bulk_connections) >= allowed:
+                message = f"this node has reached its limit of {allowed} gRPC connections for object data"
+                raise Unavailable(NO_ROOM, message, hint="run `dwctl doctor`")
+        calls_max = self._compute_calls_max() - self._limits.calls_max // 4
+        if self.counts(stream.method) and self._bulk_calls >= calls_max:
+            raise Busy("rpc.too_many_calls", f"this node has reached its limit of {calls_max} streams of object data")
+
+    def _compute_calls_max(self) -> int:
+        streams = STREAMS_A_PEER * self._count_peers() + STREAMS_A_CONNECTION * len(self._bulk_connections)
+        return self._limits.calls_max + (streams if self._limits.calls_grow else 0)
+
+    def _count_peers(self) -> int:
+        return self._limits.count_peers() if self._limits.count_peers else 0

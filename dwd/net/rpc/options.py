@@ -36,6 +36,8 @@ CONNECT_MS = 2_000
 """How long one attempt to connect (TCP and TLS) may take. gRPC reads this from `min_reconnect_backoff_ms`."""
 METADATA_BYTES_MAX = 16 * KIB
 HANDSHAKE_MS = 10_000
+IDLE_MS = 5_000
+"""How long a channel with `close_idle` keeps a connection that has no calls. gRPC may take twice as long."""
 
 if not PING_INTERVAL_ALLOWED_MS < PING_MS:
     raise InvariantViolation("the server must allow the pings that clients send")
@@ -75,7 +77,7 @@ def server_options(*, streams_per_connection: int, connections_max: int, wide_ar
     return _add_wide_area_options(options) if wide_area else options
 
 
-def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
+def channel_options(server_name: str, *, wide_area: bool = False, close_idle: bool = False) -> Options:
     """Returns a channel's gRPC options. The peer's certificate must carry `server_name`, whatever its address."""
     options = (
         *_BOTH,
@@ -89,6 +91,7 @@ def channel_options(server_name: str, *, wide_area: bool = False) -> Options:
         ("grpc.enable_http_proxy", 0),
         ("grpc.enable_retries", 0),
         ("grpc.service_config_disable_resolution", 1),
+        *([("grpc.client_idle_timeout_ms", IDLE_MS)] if close_idle else []),
     )
     return _add_wide_area_options(options) if wide_area else options
 

@@ -8,6 +8,7 @@ from dwd.api.config import Gateway
 from dwd.base.limits import SHARD_PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.base.units import KIB, MIB
 from dwd.net.http.transfer import TRANSFER_BYTES
+from dwd.net.rpc.connection_shares import count_needed_connections
 from dwd.node.config.settings import Settings
 from dwd.runtime import resources
 
@@ -21,6 +22,9 @@ ADMIN_CONNECTIONS_MIN = 128
 ADMIN_CONNECTIONS_MAX = 4_096
 MEMORY_PER_S3_CONNECTION = 512 * KIB
 MEMORY_PER_ADMIN_CONNECTION = 2 * MIB
+MEMORY_PER_GRPC_CONNECTION = 512 * KIB
+PEERS_MAX = 999
+"""The other nodes of the largest cluster that dwd is designed for."""
 WORKER_REQUESTS_MIN = 128
 
 
@@ -34,6 +38,19 @@ def choose_admin_connections(settings: Settings) -> int:
     """Returns the node's limit on admin connections, assuming enough file descriptors."""
     by_memory = max(ADMIN_CONNECTIONS_MIN, resources.memory_bytes() // MEMORY_PER_ADMIN_CONNECTION)
     return settings.limits.admin_connections_max or min(by_memory, ADMIN_CONNECTIONS_MAX)
+
+
+def choose_grpc_connections(settings: Settings) -> int:
+    """Returns the node's limit on gRPC connections, assuming enough file descriptors.
+
+    gRPC cannot change it while the node runs, so it must already fit the largest cluster of nodes like this one.
+    """
+    limits = settings.limits
+    if "grpc_connections_max" in limits.model_fields_set:
+        return limits.grpc_connections_max
+    children = settings.gateway.workers + (len(settings.devices) if settings.blocks.device_processes else 0)
+    needed = count_needed_connections(PEERS_MAX, PEERS_MAX * children)
+    return max(limits.grpc_connections_max, min(needed, resources.memory_bytes() // MEMORY_PER_GRPC_CONNECTION))
 
 
 def choose_connections_per_address(connections: int) -> int:

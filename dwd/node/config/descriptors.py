@@ -5,7 +5,8 @@
 * The S3, admin, gRPC and SQL listeners get their configured connection limits. If there are too few descriptors, all
   these limits shrink by the same factor.
 * A connection limit that is not configured starts from a base value, and grows as far as the remaining descriptors
-  allow. Bulk sockets from other nodes come first, and take at most half of those descriptors.
+  allow. Bulk sockets from other nodes come first, and take at most half of those descriptors. gRPC grows once
+  clients have CLIENT_CONNECTIONS_FIRST connections, or all that they want.
 
 Invariant: connections never use descriptors that storage may need. The exception is a descriptor limit so low that
 connections would get almost none. `FdBudget.is_too_low` is then true.
@@ -14,7 +15,14 @@ connections would get almost none. `FdBudget.is_too_low` is then true.
 from __future__ import annotations
 
 from dwd.net.rpc.bulk.tickets import SERVED_A_PROCESS, BulkMode, get_bulk_socket_limit
-from dwd.node.config.client_limits import ADMIN_CONNECTIONS_MIN, choose_admin_connections, choose_s3_connections
+from dwd.net.rpc.connection_shares import DAEMON_CONNECTIONS
+from dwd.node.config.client_limits import (
+    ADMIN_CONNECTIONS_MIN,
+    PEERS_MAX,
+    choose_admin_connections,
+    choose_grpc_connections,
+    choose_s3_connections,
+)
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
 
@@ -36,6 +44,8 @@ FILES_OF_LOG = 32
 FILES_OF_PROCESS = 192
 """The descriptors for the event loop, thread pipes, logs, snapshots, and channels to a few hundred nodes."""
 S3_CONNECTIONS_BASE = 4_096
+CLIENT_CONNECTIONS_FIRST = 36_864
+"""The S3 and admin connections that get descriptors before the limit on gRPC connections grows."""
 CONNECTIONS_MIN = 64
 """The minimum number of connections for all listeners together, however low the descriptor limit is."""
 
@@ -64,6 +74,11 @@ def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
     needed = store + total
     more_served = min(served_max - served, max(0, limit - needed) // 2)
     store += more_served
+    for_clients = max(0, min(sum(chosen.values()), CLIENT_CONNECTIONS_FIRST) - wanted["s3"] - wanted["admin"])
+    more_accepted, more_dialed = _grow_grpc(settings, limit - store - total - for_clients)
+    wanted["grpc"] += more_accepted
+    total += more_accepted
+    store += more_dialed
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)
     if left < total:
         wanted = {name: max(8, count * left // total) for name, count in wanted.items()}
@@ -71,6 +86,14 @@ def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
         for name, count in chosen.items():
             wanted[name] += (count - wanted[name]) * min(growth, left - total) // growth
     return FdBudget(limit=limit, needed=needed, store=store, bulk=served + more_served, **wanted)
+
+
+def _grow_grpc(settings: Settings, spare: int) -> tuple[int, int]:
+    """Returns how many of `spare` descriptors go to further gRPC connections: incoming ones, then outgoing ones."""
+    accepted = choose_grpc_connections(settings) - settings.limits.grpc_connections_max
+    dialed = PEERS_MAX * DAEMON_CONNECTIONS
+    granted = min(accepted + dialed, spare) if accepted and spare > 0 else 0
+    return accepted * granted // (accepted + dialed), dialed * granted // (accepted + dialed)
 
 
 def _choose_bulk_sockets(settings: Settings, limit: int) -> tuple[int, int, int]:

@@ -56,7 +56,9 @@ class RebuildSession:
         options, self._clock = call.options, clock
         self._cluster, self._reports, self._silent = _ClusterView(options.node, fetch), Reports(), set[NodeId]()
         self._tasks = Tasks("rebuild", log_if_bug)
-        self._channels = Channels(call.credential, self._cluster, on_silence=lambda node, _: self._silent.add(node))
+        self._channels = Channels(
+            call.credential, self._cluster, on_silence=lambda node, _: self._silent.add(node), only_data=True
+        )
         dialer = LocalDialer(self._channels, options.bulk, options.node, siblings)
         # Asking for the process of a device is harmless on a node that has none, and its greeting corrects this.
         dialer.has_parts.update(call.addresses)

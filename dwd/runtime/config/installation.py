@@ -25,3 +25,4 @@ class Installation:
     """Returns the slower fallbacks that this process uses because the platform lacks a fast path. It may block."""
     shard_processes: int = 0
     bulk_sockets_max: int = 0
+    grpc_connections_max: int = 0

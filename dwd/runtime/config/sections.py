@@ -469,7 +469,15 @@ class Limits(Section):
     limits are lowered if the process has too few file descriptors; see `dwd check-config`.
     """
 
-    calls_max: int = Field(default=2_000, ge=100, le=100_000, description="Maximum number of gRPC calls in progress.")
+    calls_max: int = Field(
+        default=2_000,
+        ge=100,
+        le=100_000,
+        description=(
+            "Maximum number of gRPC calls in progress. Unless it is set, the streams that other nodes keep open come "
+            "on top."
+        ),
+    )
     calls_per_peer_max: int = Field(
         default=1_000, ge=50, le=100_000, description="Maximum number of gRPC calls in progress per peer."
     )
@@ -543,7 +551,13 @@ class Limits(Section):
         ),
     )
     grpc_connections_max: int = Field(
-        default=2_048, ge=16, le=100_000, description="Maximum number of connections from other nodes and dwctl."
+        default=2_048,
+        ge=16,
+        le=100_000,
+        description=(
+            "Maximum number of connections from other nodes and dwctl. Unless it is set, it grows to fit 1,000 nodes "
+            "like this one, as far as memory and file descriptors allow."
+        ),
     )
     head_seconds: float = Field(
         default=15.0, ge=1.0, le=600.0, description="Time that a client may take to send the request headers."

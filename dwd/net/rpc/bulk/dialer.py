@@ -23,6 +23,7 @@ from dwd.net.rpc.bulk import handshake
 from dwd.net.rpc.bulk.fallbacks import Cause, count_fallback
 from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, get_bulk_socket_limit
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
+from dwd.net.rpc.connection_shares import NO_ROOM
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.core.batches import Scattered
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream
@@ -91,10 +92,10 @@ class BulkDialer:
         """Connects a bulk socket now, or returns why that is impossible. Raises the error of the gRPC call."""
         with ExitStack() as ending:
             opened = await self._request_socket(node, part, lane, ending)
-            if not isinstance(opened, Cause):
-                _OPENED.add(1, way=self._mode.value)
-                opened.cut = ending.pop_all().close
-            return opened
+            if isinstance(opened, Cause):
+                return opened
+            _OPENED.add(1, way=self._mode.value)
+            return LazyStream.wrap(opened, ending.pop_all())
 
     @property
     def is_off(self) -> bool:
@@ -130,9 +131,23 @@ class BulkDialer:
 
     def _start_call(self, node: NodeId, method: str, part: int = 0) -> Any:
         """Starts a streaming call. It looks up the channel each time, because certificate renewal replaces channels."""
-        return self._channels.to(node, ChannelKind.BULK).stream_stream(method)(
+        call: Any = self._channels.to(node, ChannelKind.BULK).stream_stream(method)(
             metadata=[(PART, hex_id(part))] if part else None
         )
+        call.add_done_callback(partial(self._examine_ended_call, node))
+        return call
+
+    def _examine_ended_call(self, node: NodeId, call: Any) -> None:
+        async def back_off_if_refused() -> None:
+            try:
+                _ = await GrpcStream[bytes](call).read()
+            except DwError as error:
+                if error.code == NO_ROOM:
+                    self._channels.back_off(node)
+
+        if not call.cancelled():
+            with suppress(DwError):  # the dialer is closed, or thousands of calls ended at once
+                _ = self._tasks.spawn(back_off_if_refused(), name="examine")
 
     async def _request_socket(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | Cause:
         if self._channels.address(node).startswith(TUNNEL):
@@ -209,33 +224,52 @@ class _BulkSocket:
 
 
 class LazyStream:
-    """A stream that connects on first use. `connect` registers its cleanup on an ExitStack, which `cut` closes."""
+    """A stream that connects on first use. `connect` registers its cleanup on an ExitStack, which `cut` closes.
 
-    def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]]) -> None:
+    Hazard: gRPC keeps the connection of a closed channel while any of its calls is referenced. Owners keep ended
+    streams and their errors, so neither may lead to the call.
+    """
+
+    def __init__(self, connect: Callable[[ExitStack], Awaitable[Opened[Buffer]]] | None) -> None:
         self._connect = connect
         self._connecting = asyncio.Lock()
         self._ending = ExitStack()
         self._inner: Opened[Buffer] | None = None
         self._is_cut = False
 
+    @classmethod
+    def wrap(cls, opened: Opened[Buffer], ending: ExitStack) -> LazyStream:
+        """Returns a stream that is already connected."""
+        stream = cls(None)
+        stream._inner, stream._ending = opened, ending
+        return stream
+
     async def read(self) -> Buffer | None:
-        return await (self._inner or await self._ensure_connected()).read()
+        try:
+            return await (self._inner or await self._ensure_connected()).read()
+        except DwError as error:
+            _drop_frames(error)
+            raise
 
     async def write(self, message: Buffer | Scattered) -> None:
-        await (self._inner or await self._ensure_connected()).write(message)
+        try:
+            await (self._inner or await self._ensure_connected()).write(message)
+        except DwError as error:
+            _drop_frames(error)
+            raise
 
     async def finish(self) -> None:
         await (await self._ensure_connected()).finish()
 
     def cut(self) -> None:
         """Aborts the stream and releases its connection."""
-        self._is_cut = True
+        self._is_cut, self._inner = True, None
         self._ending.close()
 
     async def _ensure_connected(self) -> Opened[Buffer]:
         async with self._connecting:
             try:
-                if self._inner is None and not self._is_cut:
+                if self._inner is None and self._connect is not None and not self._is_cut:
                     self._inner = await self._connect(self._ending)
             finally:
                 if self._inner is None or self._is_cut:
@@ -243,6 +277,10 @@ class LazyStream:
         if self._inner is None:
             raise Unavailable("exchange.over", "the stream to the node has ended")
         return self._inner
+
+
+def _drop_frames(error: DwError) -> None:
+    error.__traceback__ = error.__cause__ = error.__context__ = None
 
 
 async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | Cause]], retire: Retire) -> None:

@@ -82,7 +82,9 @@ class Gateway:
         self._process, self._config, self._line, self._tasks = process, config, line, tasks
         self._news = DaemonState(credential=process.identity.credential, addresses={}, groups={})
         self._silent: set[NodeId] = set()
-        self._channels = Channels(self._news.credential, self, on_silence=lambda node, _: self._silent.add(node))
+        self._channels = Channels(
+            self._news.credential, self, on_silence=lambda node, _: self._silent.add(node), only_data=True
+        )
         self._databases = GuestDatabases(process.paths.groups, OsFiles())
         self._counters = CounterReader(config.board)
         self._daemon = DaemonPeer(line, self._counters, self._databases, tasks)

@@ -6,6 +6,7 @@ tests/integration/test_bulk_lanes.py compares the counts and the memory of a soc
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -15,6 +16,8 @@ from dwd.base.units import GIB
 from dwd.net.rpc.admission import Limits
 from dwd.net.rpc.bulk.listener import HANDSHAKES_MAX
 from dwd.net.rpc.bulk.tickets import CALL_BYTES, SOCKET_BYTES, get_bulk_socket_limit
+from dwd.net.rpc.connection_shares import count_bulk_connections
+from dwd.net.rpc.live import STREAMS_A_CONNECTION
 from dwd.node.config import descriptors
 from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.config.load import load
@@ -58,6 +61,25 @@ def test_every_stream_gets_a_socket_and_a_descriptor(settings: Settings, servers
     own_files = descriptors.FILES_OF_PROCESS + descriptors.FILES_A_DEVICE
     assert own_files + 2 * servers.served_by_process + servers.count_opened(DEVICE_STREAMS) <= limit
     assert own_files + budget.s3 // servers.workers + servers.count_opened(WORKER_STREAMS) <= limit
+
+
+def test_grpc_connections_of_a_thousand_such_servers_fit(settings: Settings, servers: Servers) -> None:
+    limit, largest = DESCRIPTOR_LIMITS["deploy/systemd/dwd.service"], replace(servers, nodes=1_000)
+    budget = descriptors.compute_fd_budget(settings, limit)
+    with_bulk_data = largest.grpc_connections - (largest.nodes - 1)  # Raft has one of each node for itself
+    assert with_bulk_data <= count_bulk_connections(budget.grpc, largest.nodes - 1)
+    assert max(WORKER_STREAMS, DEVICE_STREAMS) <= STREAMS_A_CONNECTION
+    assert budget.s3 >= 64_000
+
+
+def test_grpc_limit_grows_only_into_memory_and_only_when_it_is_not_set(monkeypatch: pytest.MonkeyPatch) -> None:
+    def choose(memory: int, **limits: int) -> int:
+        monkeypatch.setattr(resources, "memory_bytes", lambda *_: memory)
+        settings = Settings.model_validate({"gateway": {"workers": 4}, "limits": limits})
+        return descriptors.compute_fd_budget(settings, 131_072).grpc
+
+    assert [choose(GIB // 2), choose(2 * GIB), choose(64 * GIB)] == [2_048, 4_096, 7_057]
+    assert [choose(64 * GIB, grpc_connections_max=count) for count in (16, 2_048)] == [16, 2_048]
 
 
 def test_calls_and_handshakes_fit(settings: Settings, servers: Servers) -> None:
