@@ -19,6 +19,7 @@ from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.bulk.fallbacks import Cause
 from dwd.net.rpc.bulk.tickets import CALL_BYTES, SOCKET_BYTES, BulkMode
 from dwd.net.rpc.channels import Channels
+from dwd.net.rpc.connection_shares import count_bulk_connections
 from dwd.node.config.load import load
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.processes import find_lock_holder, resident_bytes
@@ -87,6 +88,36 @@ def test_workers_open_as_many_sockets_as_computed_and_doctor_names_a_refused_one
         store.dev("start", "n2")
         store.dwctl("wait", "cluster=healthy", "--timeout", "120s")
         until("doctor warns", lambda: "from n1: it has reached its limit of 6" in ask_doctor())
+
+
+def test_node_with_too_few_grpc_connections_keeps_room_for_raft_and_dwctl() -> None:
+    environment = CHILD_PROCESSES | {"DWD_GATEWAY_WORKERS": "5"}
+    with open_full_store(nodes=3, devices=1, profile="auto", environment=environment) as store:
+        port = int(json.loads((store.folder / "cluster.json").read_text())["nodes"][2]["grpc"].rpartition(":")[2])
+        members = [pid for family in families(store.cluster.pids[:2]) for pid in family]
+        workers = [pid for pid in members if b"gateway_workers" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+
+        def count(pids: list[int]) -> int:
+            """Returns the gRPC connections from these processes to n3."""
+            return sum(count_connections(pid, {port}) for pid in pids)
+
+        def put_and_count(pids: list[int]) -> int:
+            load = {"bucket": BUCKET, "prefix": "p", "verb": "put", "size": 400_000}
+            assert not store.cluster.ask(spread=True, concurrency=32, seconds=60, count=96, **load).errors
+            return count(pids)
+
+        until("every worker is connected", lambda: put_and_count(workers) == len(workers) == 10)
+        assert put_and_count(members) <= Servers(nodes=3, workers=5, devices=1).grpc_connections
+        assert "grpc_connections_max" not in json.dumps(store.dwctl("doctor", check=False))
+
+        store.dev("stop", "n3")
+        store.environment["DWD_LIMITS_GRPC_CONNECTIONS_MAX"] = "16"
+        store.dev("start", "n3")
+        store.dwctl("wait", "cluster=healthy", "--timeout", "120s")
+        for _ in range(3):
+            put_and_count(workers)
+            until("refused workers disconnect", lambda: count(workers) <= count_bulk_connections(16, 2), seconds=20)
+        assert "the limit is 16 connections, but 3 nodes need 82" in json.dumps(store.dwctl("doctor", check=False))
 
 
 def test_node_serves_more_sockets_than_calls_within_their_memory_budget(tmp_path: Path, monkeypatch) -> None:

@@ -58,6 +58,7 @@ class Examiner:
             gateway_workers=installation.gateway_workers,
             device_processes=installation.device_processes,
             bulk_sockets_max=installation.bulk_sockets_max,
+            grpc_connections_max=installation.grpc_connections_max,
             loopback=installation.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),

@@ -99,6 +99,10 @@ def without_bulk_socket(cause: str, **receiver: Any) -> Facts:
     return replace(facts, machines=(replace(facts.machines[0], **receiver), *facts.machines[1:]))
 
 
+def grpc_limit(connections: int) -> Facts:
+    return second("machines", grpc_connections_max=connections)
+
+
 def process(**changes: Any) -> Facts:
     return second("machines", process=replace(PROCESS, **changes))
 
@@ -311,6 +315,8 @@ FIRING = [
     ("failing-worker", "warning", "blocks.gc: EIO", sound(workers=(Worker(node="n2", name="blocks.gc", error="EIO"),))),
     ("stuck-job", "warning", "paused for 2 h", job(2 * HOUR, paused=True)),
     ("stuck-job", "advice", "waiting for n3", job(2 * HOUR, blocker="n3")),
+    ("layout-limit", "critical", "7 layouts are in use, from layout 3 on", sound(layouts_at_limit=(*range(3, 10),))),
+    ("grpc-connections", "warning", "n2: the limit is 75 connections, but 5 nodes need 76", grpc_limit(75)),
     ("layout-not-applied", "warning", "staged 2 h", sound(staged_layout_ms=NOW - 2 * HOUR)),
     ("certificate", "warning", "authority x: the certificate expires in 10 days", certificate("authority", 10)),
     ("certificate", "critical", "node x: the certificate has expired", certificate("node", -30)),

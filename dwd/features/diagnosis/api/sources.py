@@ -42,6 +42,7 @@ from dwd.features.diagnosis.core.facts import (
 )
 from dwd.features.diagnosis.core.machine import Machine
 from dwd.meta.core.control.job_rows import JobState
+from dwd.meta.core.control.layouts import has_room_for_layout
 from dwd.meta.core.control.rows import NodeRow, Standing
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.iam.stored_policies import read_stored_policies
@@ -260,9 +261,15 @@ async def control(context: FeatureContext) -> Addition:
     )
     staged = topology.staged_layout
     staged_ms = stamp_ms(staged.staged) if staged is not None and not AUTOMATIC_LAYOUT.effective_value(topology) else 0
+    sizes = {row.epoch: len(row.layout) for row in topology.layouts if not row.retired}
+    following = staged or topology.layout  # the next layout is about as large as the current one
+    has_room = following is None or has_room_for_layout(len(sizes), sum(sizes.values()), len(following.layout))
+    at_limit = () if has_room else tuple(sizes)
     federation = view.federation()
     regions = () if federation is None else tuple(region.name for region in federation.charter.members())
-    return lambda facts: replace(facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, regions=regions)
+    return lambda facts: replace(
+        facts, buckets=tuple(buckets), jobs=jobs, staged_layout_ms=staged_ms, layouts_at_limit=at_limit, regions=regions
+    )
 
 
 async def read_goal_facts(context: FeatureContext) -> Addition:

@@ -178,6 +178,8 @@ class Facts:
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
     """When the pending data placement layout was staged, or 0 if no layout is waiting for an operator to apply it."""
+    layouts_at_limit: tuple[int, ...] = ()
+    """The epochs of the layouts in use if no further layout fits, and otherwise none."""
     of_features: Mapping[str, Any] = field(default_factory=dict)
     """The facts that other features gathered, by source name. A source that failed has no entry."""
     regions: tuple[str, ...] = ()

@@ -89,5 +89,7 @@ class Machine:
     bulk_fallbacks: tuple[BulkFallback, ...] = ()
     bulk_sockets_max: int = 0
     """The most bulk sockets that the node serves. It is 0 if they are off, or if the node's release is 1.3."""
+    grpc_connections_max: int = 0
+    """The most gRPC connections that the node accepts, or 0 if its release is 1.4 or earlier."""
     metadata_bytes: int = 0
     """The size of the databases of the node's shards, or 0 if it is unknown."""

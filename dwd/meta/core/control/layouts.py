@@ -66,7 +66,7 @@ def apply_layout(control: Control, command: ApplyLayout, at: At) -> Receipt:
     _require_next_epoch(control, command.epoch)
     row = control.tx.row("SELECT count(*), coalesce(sum(length(layout)), 0) FROM layouts WHERE retired = 0")
     count, total_bytes = (0, 0) if row is None else row
-    if count >= LAYOUTS_MAX or total_bytes + len(layout) > LAYOUTS_BYTES_MAX:
+    if not has_room_for_layout(count, total_bytes, len(layout)):
         raise Busy("meta.layouts", f"data lies by {count} layouts already; let rebalancing finish")
     control.tx.run("INSERT INTO layouts VALUES (?, ?, ?, 0)", (command.epoch, layout, at.stamp))
     _drop_staged(control)
@@ -86,6 +86,11 @@ def retire_layouts(control: Control, command: RetireLayouts, at: At) -> Receipt:
         )
         control.touched.add(Part.TOPOLOGY)
     return Receipt(index=at.index, stamp=at.stamp, count=removed)
+
+
+def has_room_for_layout(count: int, total_bytes: int, new_bytes: int) -> bool:
+    """Returns whether a layout of `new_bytes` may join `count` layouts in use, which take `total_bytes`."""
+    return count < LAYOUTS_MAX and total_bytes + new_bytes <= LAYOUTS_BYTES_MAX
 
 
 def _read_staged_layout(control: Control, command: ApplyLayout) -> bytes:

@@ -120,6 +120,8 @@ QUIET = [
     ("failing-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
     ("stuck-job", job(9 * HOUR)),
     ("stuck-job", job(HOUR // 2, paused=True, blocker="n3")),
+    ("layout-limit", SOUND),
+    ("grpc-connections", second("machines", grpc_connections_max=76)),
     ("layout-not-applied", sound(staged_layout_ms=NOW - 1_000)),
     ("certificate", certificate("node", 1, days=2)),
     ("certificate", certificate("operator", -60)),

@@ -155,6 +155,21 @@ def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "layout-limit",
+    "Too many layouts are in use",
+    "No disk can join or leave until the blocks of an old layout are moved, repaired or deleted.",
+    Source.CONTROL,
+)
+def check_layout_limit(facts: Facts) -> Iterator[DoctorFinding]:
+    if epochs := facts.layouts_at_limit:
+        evidence = f"{counted(len(epochs), 'layout')} are in use, from layout {epochs[0]} on, and no further one fits"
+        command = "dwctl layout show # finalize any upgrade, and let `dwctl heal status` finish"
+        if facts.has_unreadable_blocks:
+            command = "dwctl heal damaged # restore or delete these versions, which keep their layouts in use"
+        yield critical("cluster", evidence, command)
+
+
+@check(
     "vault",
     "A named key cannot be fetched from Vault",
     "Its objects cannot be read or written once the cached key expires.",
@@ -176,5 +191,6 @@ CHECKS = (
     failing_worker,
     stuck_job,
     layout_not_applied,
+    check_layout_limit,
     check_vault,
 )

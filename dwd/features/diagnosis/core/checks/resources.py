@@ -8,6 +8,7 @@ from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES
 from dwd.base.units import MIB, counted, format_bytes
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
+from dwd.net.rpc.connection_shares import count_needed_connections
 
 NEARLY_ALL = 0.9
 SWAPPED_BYTES_MAX = 32 * MIB
@@ -33,6 +34,24 @@ def descriptors(facts: Facts) -> Iterator[DoctorFinding]:
                 f"the limit is {limit:,} file descriptors, but the settings require {machine.descriptors_needed:,}"
             )
             yield warning(machine.node, evidence, command)
+
+
+@check(
+    "grpc-connections",
+    "A node accepts too few gRPC connections for the cluster",
+    "Under load or during a rebuild, it refuses object data from some processes of other nodes.",
+    Source.MACHINES,
+)
+def check_grpc_connections(facts: Facts) -> Iterator[DoctorFinding]:
+    children = {machine.node: machine.gateway_workers + machine.device_processes for machine in facts.machines}
+    peers, silent = len(facts.nodes) - 1, max(0, len(facts.nodes) - len(children))
+    total = sum(children.values()) + silent * max(children.values(), default=0)
+    for machine in facts.machines:
+        limit, needed = machine.grpc_connections_max, count_needed_connections(peers, total - children[machine.node])
+        if peers > 0 and 0 < limit < needed and len(machine.disks) > 1:  # a node without devices gets no object data
+            evidence = f"the limit is {limit:,} connections, but {len(facts.nodes):,} nodes need {needed:,}"
+            step = "raise [limits] grpc_connections_max, and LimitNOFILE if needed; then restart the node"
+            yield warning(machine.node, evidence, f"dwctl config show {machine.node} # {step}")
 
 
 @check("memory", "A daemon has too little memory", "The kernel may kill the daemon under load.", Source.MACHINES)
@@ -78,4 +97,4 @@ def processors(facts: Facts) -> Iterator[DoctorFinding]:
             yield warning(machine.node, f"running {counted(workers, 'gateway worker')} on {cores:g} cores", command)
 
 
-CHECKS = (descriptors, memory, swap, processors)
+CHECKS = (descriptors, check_grpc_connections, memory, swap, processors)
