@@ -12,6 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
+from dwd.base.connection_shares import count_bulk_connections
 from dwd.base.ids import parse_hex_id
 from dwd.blocks.rpc.client import LANE
 from dwd.net.pki import identity as identities
@@ -19,7 +20,6 @@ from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.bulk.fallbacks import Cause
 from dwd.net.rpc.bulk.tickets import CALL_BYTES, SOCKET_BYTES, BulkMode
 from dwd.net.rpc.channels import Channels
-from dwd.net.rpc.connection_shares import count_bulk_connections
 from dwd.node.config.load import load
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.processes import find_lock_holder, resident_bytes

@@ -20,12 +20,12 @@ from typing import Protocol
 import grpc
 import structlog
 
+from dwd.base.connection_shares import NO_ROOM
 from dwd.base.errors import Busy, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.net.pki.credentials import Credential
 from dwd.net.pki.peers import NODE_DOMAIN, node_server_name
-from dwd.net.rpc.connection_shares import NO_ROOM
 from dwd.net.rpc.options import channel_options
 from dwd.runtime.tasks import Tasks
 

@@ -7,10 +7,10 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from dwd.base.connection_shares import NO_ROOM, count_bulk_connections
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.net.pki.peers import Peer
 from dwd.net.rpc.admission import Limits
-from dwd.net.rpc.connection_shares import NO_ROOM, count_bulk_connections
 
 STREAMS_A_PEER = 8
 """An upper bound on the streams that another daemon keeps open: for Raft, metadata and fragments."""

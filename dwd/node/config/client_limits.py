@@ -5,10 +5,10 @@ from __future__ import annotations
 from math import ceil
 
 from dwd.api.config import Gateway
+from dwd.base.connection_shares import count_needed_connections
 from dwd.base.limits import SHARD_PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.base.units import KIB, MIB
 from dwd.net.http.transfer import TRANSFER_BYTES
-from dwd.net.rpc.connection_shares import count_needed_connections
 from dwd.node.config.settings import Settings
 from dwd.runtime import resources
 

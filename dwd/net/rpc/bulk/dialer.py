@@ -16,6 +16,7 @@ from typing import Any
 import structlog
 
 from dwd.base import backoff
+from dwd.base.connection_shares import NO_ROOM
 from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.pki.peers import node_server_name
@@ -23,7 +24,6 @@ from dwd.net.rpc.bulk import handshake
 from dwd.net.rpc.bulk.fallbacks import Cause, count_fallback
 from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, get_bulk_socket_limit
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
-from dwd.net.rpc.connection_shares import NO_ROOM
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.core.batches import Scattered
 from dwd.net.rpc.exchange.grpc_carriers import GrpcStream

@@ -11,6 +11,7 @@ from typing import Any
 import grpc
 import pytest
 
+from dwd.base.connection_shares import NO_ROOM, count_bulk_connections, count_needed_connections
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import NodeId
 from dwd.net.rpc import channels as channels_module
@@ -19,7 +20,6 @@ from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.bulk.pool import StreamPool
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.net.rpc.channels import ChannelKind, Channels
-from dwd.net.rpc.connection_shares import NO_ROOM, count_bulk_connections, count_needed_connections
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.batches import ScatteringCodec
 from dwd.runtime.clock import SystemClock

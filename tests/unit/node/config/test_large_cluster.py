@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from dwd.base.connection_shares import count_bulk_connections
 from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES, SHARD_PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.base.units import GIB
 from dwd.net.rpc.admission import Limits
 from dwd.net.rpc.bulk.listener import HANDSHAKES_MAX
 from dwd.net.rpc.bulk.tickets import CALL_BYTES, SOCKET_BYTES, get_bulk_socket_limit
-from dwd.net.rpc.connection_shares import count_bulk_connections
 from dwd.net.rpc.live import STREAMS_A_CONNECTION
 from dwd.node.config import descriptors
 from dwd.node.config.client_limits import choose_shard_processes

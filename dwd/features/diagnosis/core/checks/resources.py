@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from dwd.base.connection_shares import count_needed_connections
 from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES
 from dwd.base.units import MIB, counted, format_bytes
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
-from dwd.net.rpc.connection_shares import count_needed_connections
 
 NEARLY_ALL = 0.9
 SWAPPED_BYTES_MAX = 32 * MIB
