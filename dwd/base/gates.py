@@ -32,6 +32,7 @@ REPLICATED_RECORDS = _gate(22, "Features store records that replicate between re
 ONE_NODE_WRITES = _gate(22, "One of two nodes can store new objects while the other is off.")
 FALLBACK_ENDPOINTS = _gate(22, "Regions reach each other through nodes that are not endpoints.")
 PENDING_CHANGES = _gate(22, "Shards list the changes that another region lacks.")
+CHANGED_SHARES = _gate(22, "Shards list their changed buckets, so replication between regions reads only those.")
 RETURNS = _gate(22, "A region that was out of service takes clients only once it has caught up.")
 READINESS_TRIALS = _gate(22, "The budget of requests for readiness trials can be set.")
 RUNBOOK_CHECKS = _gate(22, "Stored runbooks are dry-run on a schedule.")

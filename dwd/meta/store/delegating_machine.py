@@ -145,11 +145,14 @@ class DelegatingMachine(SqliteMachine):
             if entry.kind is EntryKind.CONFIGURATION:
                 configuration = decode_configuration(entry.payload)
         self._position = SnapshotMeta(index=last.index, term=last.term, stamp=last.stamp, configuration=configuration)
+        earlier_version = self._version
         self._version, self._walking_until_ms = APPLIED.unpack(reply[0])
+        self._changed_buckets.update(filter(None, reply[2].decode().split("\0")))
+        self._record_changed_buckets(everything=self._version != earlier_version)
         if reply[1]:
             self._hasher.newest = from_json(StateHash, reply[1])
         self._update_stopped_time(entries)
-        return reply[2:]
+        return reply[3:]
 
     def _delegate(self) -> None:
         if (process := self.choose_process(self._live.number)) is None:

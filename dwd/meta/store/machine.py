@@ -39,6 +39,7 @@ from dwd.meta.store.mirrors import Mirrors
 from dwd.meta.store.new_database import create_first_database, verify_snapshot
 from dwd.meta.store.online_copy import copy_database
 from dwd.meta.store.row_hash import DEFINITION
+from dwd.meta.store.share_journal import ShareJournal, list_buckets_in_rows
 from dwd.meta.store.state_hash import StateHasher
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import Configuration, Entry, EntryKind, SnapshotMeta
@@ -74,6 +75,8 @@ class Live:
     number: int
     guest: bool = False
     """Whether another process writes this database."""
+    shares: ShareJournal | None = None
+    """The buckets that have changed in this file, if it is a shard's and this process follows its log."""
 
 
 _numbers = count(1)
@@ -185,6 +188,7 @@ class SqliteMachine:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
         self._batch.clear()
         self._applying = None
+        self._record_changed_buckets(everything=has_new_schema)
         self._notify_changes(everything=has_new_schema)
         return outcomes
 
@@ -319,7 +323,10 @@ class SqliteMachine:
             self.stopped_unix_ms = max(ms for entry in entries if (ms := stamp_ms(entry.stamp)) < self._started_unix_ms)
 
     def _load(self, connection: apsw.Connection, path: Path) -> None:
-        self._live = Live(path=path, number=next(_numbers))
+        shares = ShareJournal(database.read_position(connection)) if group_kind(self._group) == "shard" else None
+        self._live = Live(path=path, number=next(_numbers), shares=shares)
+        self._changed_buckets: set[str] = set()
+        """The buckets of a shard whose rows have changed since `_record_changed_buckets` was last called."""
         self._quarantined = self._generations.read_quarantine_reason()
         self._load_state(connection)
 
@@ -329,6 +336,9 @@ class SqliteMachine:
         self._hasher = StateHasher(connection, group=self._group)
         if self._group == CONTROL_GROUP and self._on_changed is not None:
             self._hasher.on_rows = lambda rows: self._changed_names.update(list_names_in_rows(rows))
+        elif self._live.shares is not None:
+            self._live.shares.skip_to(self._position)
+            self._hasher.on_rows = lambda rows: self._changed_buckets.update(list_buckets_in_rows(rows))
         self._hasher.load(self._position, version=self._version)
         self._opened = self._build_open_state(connection)
 
@@ -403,6 +413,11 @@ class SqliteMachine:
     def _require_undamaged(self) -> None:
         if self._damaged is not None:
             raise self._damaged
+
+    def _record_changed_buckets(self, *, everything: bool = False) -> None:
+        if self._live.shares is not None:
+            self._live.shares.record(self._position, None if everything else self._changed_buckets)
+        self._changed_buckets.clear()
 
     def _notify_changes(self, *, everything: bool = False) -> None:
         control = self._open.control

@@ -65,10 +65,14 @@ class _DelegatedMachine(SqliteMachine):
     def _recover_files(self, path: Path) -> None:
         """Does nothing, because the daemon has recovered the files and may be using them."""
 
+    def _record_changed_buckets(self, *, everything: bool = False) -> None:
+        """Does nothing, because `apply_encoded` passes them on to the daemon's journal."""
+
     def apply_encoded(self, heads: bytes, payloads: Sequence[bytes]) -> list[bytes]:
         """Applies encoded log entries and returns the parts of the reply.
 
-        The parts are the APPLIED struct, the new state hash (empty if unchanged), and one outcome per entry.
+        The parts are the APPLIED struct, the new state hash (empty if unchanged), the names of the changed buckets
+        (separated by zero bytes), and one outcome per entry.
         """
         entries = [
             Entry(index=index, term=term, stamp=stamp, kind=_KINDS[kind], payload=payload)
@@ -76,9 +80,12 @@ class _DelegatedMachine(SqliteMachine):
         ]
         earlier_hash = self.state_hash()
         outcomes = cast("Sequence[Outcome | None]", self.apply(entries))
+        buckets = "\0".join(self._changed_buckets).encode()
+        self._changed_buckets.clear()
         return [
             APPLIED.pack(self._version, self._walking_until_ms),
             _encode(None if self.state_hash() is earlier_hash else self.state_hash()),
+            buckets,
             *(b"" if outcome is None else encode_outcome(outcome) for outcome in outcomes),
         ]
 

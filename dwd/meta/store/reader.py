@@ -17,13 +17,14 @@ from typing import Any, TypeVar
 import apsw
 
 from dwd.base.errors import Corrupt, StorageFailed, Unavailable
-from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex, group_kind
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex, Stamp, group_kind
 from dwd.meta.core.audit import read as trail_read
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
+from dwd.meta.core.shard.replication.queries import ChangedShares, ListChangedShares
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.tx import Reader
@@ -59,7 +60,7 @@ class GroupReader:
 
         Raises the query's own errors, Corrupt, or Unavailable if the database has not applied `index_min`.
         """
-        result: A = self.run_in_transaction(partial(self._dispatch_query, query), index_min=index_min)
+        result: A = self.run_in_transaction(partial(self._dispatch_query, query, index_min), index_min=index_min)
         return result
 
     def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
@@ -100,7 +101,7 @@ class GroupReader:
         except apsw.Error as error:
             raise database.as_dw_error(error, "reading") from error
 
-    def _dispatch_query(self, query: Query[Any], reader: Reader) -> Any:
+    def _dispatch_query(self, query: Query[Any], index_min: LogIndex, reader: Reader) -> Any:
         if isinstance(query, _OF_EVERY_GROUP):
             if group_kind(self._group) == "shard":
                 self._require_not_closed(reader)
@@ -111,6 +112,10 @@ class GroupReader:
             return trail_read.run_query(reader, query)
         if not isinstance(query, GetShardStanding):
             self._require_not_closed(reader)
+        if isinstance(query, ListChangedShares):
+            if (journal := self._live().shares) is None:
+                return ChangedShares(index=ZERO_INDEX, stamp=Stamp(0))
+            return journal.list_since(query, index_min=index_min)
         return shard_answer.run_query(reader, query)
 
     def _require_not_closed(self, reader: Reader) -> None:

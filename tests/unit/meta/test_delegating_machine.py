@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from dwd.meta.core.apply import Checkpoint
 from dwd.meta.core.outcome import decode_outcome, encode_outcome
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.replication.queries import ListChangedShares
 from dwd.meta.store import database
 from dwd.meta.store.delegating_machine import DelegatingMachine
 from dwd.meta.store.machine_server import MachineServer
@@ -109,6 +111,17 @@ def test_power_loss_keeps_what_a_checkpoint_let_the_log_drop(tmp_path: Path, die
     vfs.unregister()
     drop_unsynced(tmp_path / "undo")
     assert database.read_applied_index(shard.machine.live.path, "") == durable == 2
+
+
+@pytest.mark.parametrize("dies", ["", "before", "after"])
+def test_changed_bucket_is_not_missed_whenever_the_process_dies(shard: Shard, dies: str) -> None:
+    seen = shard.ask(ListChangedShares())
+    shard.process.dies = dies
+    shard.outcome(replace(put("k"), bucket="c"))
+    shard.process.dies = ""
+    shard.outcome(replace(put("k"), bucket="d"))
+    changes = shard.ask(ListChangedShares(index=seen.index, stamp=seen.stamp))
+    assert (changes.is_complete, changes.buckets) == ((False, ()) if dies == "after" else (True, ("d", "c")))
 
 
 def test_time_of_the_stop_counts_a_replayed_batch_whose_reply_was_lost(shard: Shard) -> None:

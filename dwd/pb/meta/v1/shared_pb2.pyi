@@ -950,6 +950,57 @@ class ListShares(_message.Message):
 Global___ListShares: _TypeAlias = ListShares  # noqa: Y015
 
 @_typing.final
+class ChangedShares(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    BUCKETS_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    stamp: _builtins.int
+    is_complete: _builtins.bool
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        stamp: _builtins.int = ...,
+        is_complete: _builtins.bool = ...,
+        buckets: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "index", b"index", "is_complete", b"is_complete", "stamp", b"stamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangedShares: _TypeAlias = ChangedShares  # noqa: Y015
+
+@_typing.final
+class ListChangedShares(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    stamp: _builtins.int
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        stamp: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "stamp", b"stamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListChangedShares: _TypeAlias = ListChangedShares  # noqa: Y015
+
+@_typing.final
 class FeedAnswer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

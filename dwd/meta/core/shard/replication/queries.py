@@ -12,7 +12,7 @@ from enum import IntEnum
 
 from dwd.base import gates
 from dwd.base.frozen import frozen
-from dwd.base.ids import RegionId, Stamp
+from dwd.base.ids import LogIndex, RegionId, Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.conflict_commands import ConflictQuery
 from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, SharedEntry, Slot
@@ -38,6 +38,28 @@ class ListShares(ShardQuery[SharesAnswer]):
 
     after: str = ""
     bucket: str = ""
+
+
+@frozen
+class ChangedShares:
+    """The buckets that may have changed up to the log entry with this index and timestamp."""
+
+    index: LogIndex
+    stamp: Stamp
+    is_complete: bool = False
+    """False if the replica does not remember that far back. Any bucket may then have changed."""
+    buckets: tuple[str, ...] = ()
+
+
+@frozen
+class ListChangedShares(ShardQuery[ChangedShares]):
+    """Asks for the buckets whose replication state, entries or usage have changed since an earlier answer.
+
+    A replica answers from memory (`dwd.meta.store.share_journal`). Nodes support it from `gates.CHANGED_SHARES` on.
+    """
+
+    index: LogIndex = LogIndex(0)
+    stamp: Stamp = Stamp(0)
 
 
 @frozen
