@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -62,6 +62,26 @@ class _History:
     complete: _Count | None = None
     running: _Count | None = None
     rests_until: float = -math.inf
+
+
+@dataclass(slots=True, kw_only=True)
+class LaggingBucket:
+    """A bucket that may have a backlog in a shard. Each change of the bucket replaces this object."""
+
+    share: Share | None
+    is_set_up: bool = True
+    """Whether `share` belongs to this bucket, and every version has a replication entry."""
+    counts: dict[bool, list[Backlog]] = field(default_factory=dict)
+    """The exact backlogs as far as they have been counted, by `without_parked`."""
+
+
+@dataclass(slots=True, kw_only=True)
+class ShardLag:
+    """What a process knows about the replication of one shard (`dwd.regions.replication.lag`)."""
+
+    lagging: dict[str, LaggingBucket] = field(default_factory=dict)
+    newest: int = 0
+    """The timestamp of the newest change or creation of any bucket that has been seen."""
 
 
 _Extend = Callable[[_Count, int], Awaitable[_Count]]

@@ -21,7 +21,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex,
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
-from dwd.meta.backlog_counter import BacklogCounter
+from dwd.meta.backlog_counter import BacklogCounter, ShardLag
 from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
@@ -59,6 +59,7 @@ from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.proposer import Proposer
 from dwd.meta.router import Router
+from dwd.meta.share_follower import SharedFollowers
 from dwd.meta.store.databases import Readable
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.trash.marking import Removing, TrashMarker
@@ -124,6 +125,7 @@ class MetaClient:
             space_waiter=self.space_waiter,
         )
         self.backlogs = BacklogCounter(self.read_group, clock)
+        self.shard_lags = SharedFollowers(self, clock, ShardLag)
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []
 

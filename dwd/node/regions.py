@@ -383,7 +383,7 @@ class NodeRegions:
             view.watch(partial(self._workers.wake, RouteFinder.name), frozenset({Part.REGIONS}))
         self._workers.add(context.anti_entropy)
         self._workers.add(self._seeded, pace=PACE_FULL)
-        view.watch(self._seeded.invalidate, frozenset({Part.BUCKETS, Part.REGIONS}))
+        view.watch(self._seeded.invalidate, frozenset({Part.REGIONS}))
         view.watch(partial(self._workers.wake, WriteGate.name), frozenset({Part.REGIONS}))
         view.watch(partial(self._workers.wake, AutoFailover.name), frozenset({Part.REGIONS}))
         view.watch(context.accounts.on_accounts_changed, frozenset({Part.ACCOUNTS, Part.REGIONS}))
@@ -391,7 +391,7 @@ class NodeRegions:
         view.watch(partial(self._workers.wake, self._account_receiver.name), frozenset({Part.ACCOUNTS}))
         view.watch(partial(self._workers.wake, RollbackWatch.name), frozenset({Part.ACCOUNTS}))
         view.watch(context.lag.invalidate, frozenset({Part.BUCKETS, Part.REGIONS}))
-        view.watch(context.sender.invalidate, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
+        view.watch(context.sender.on_control_changed, frozenset({Part.BUCKETS, Part.REGIONS, Part.TOPOLOGY}))
 
 
 def serve_strong_buckets(

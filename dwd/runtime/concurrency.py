@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from typing import Any, TypeVar
 
 from dwd.base.errors import DwError
@@ -14,6 +14,8 @@ FAN_OUT_MAX = 256
 It is high because a call to an unresponsive node counts against the limit until it times out. With a low limit, the
 calls to a lost zone would time out one after another.
 """
+
+ITEMS_PER_PAUSE = 200
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -70,6 +72,14 @@ async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
     async with asyncio.TaskGroup() as group:
         tasks = [group.create_task(call) for call in calls]
     return [task.result() for task in tasks]
+
+
+async def iter_with_pauses(items: Iterable[A]) -> AsyncIterator[A]:
+    """Yields the items, and lets the event loop run other tasks after every few."""
+    for count, item in enumerate(items, start=1):
+        yield item
+        if not count % ITEMS_PER_PAUSE:
+            await asyncio.sleep(0)
 
 
 def first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -74,7 +74,7 @@ class LossCounter:
         target = federation.charter.region_by_number(record.target)
         operations = size = oldest_ms = newest_ms = 0
         is_exact = True
-        for row in self._meta.view.buckets():
+        async for row in self._meta.view.iter_buckets():
             if target not in self._meta.view.replication(row.name).peers(federation):
                 continue
             counted: set[bytes] = set()

@@ -146,7 +146,7 @@ class SeedKind:
                 left, limit = _get_larger(left, _get_work_left(status)), max(limit, status.bytes_per_second)
                 if status.accounts_differ:
                     blocker = f"{source.name} to send {job_spec.describe_unreplicated(status)}"
-            if not blocker and (bucket := self._find_unseeded_bucket((await self._read_federation()).own)):
+            if not blocker and (bucket := await self._find_unseeded_bucket((await self._read_federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else Work()
             total = _get_larger(total, left)
@@ -192,10 +192,12 @@ class SeedKind:
                 return {source.name: proofs[source.number] for source in sources if proofs[source.number].unreadable}
             await job.wait(LOOK_SECONDS)
 
-    def _find_unseeded_bucket(self, own: Region) -> str:
+    async def _find_unseeded_bucket(self, own: Region) -> str:
         """Returns a bucket whose reads would still fail without the other regions, or an empty string."""
         view = self._parts.meta.view
-        for row in view.buckets() if own.seeding else ():
+        if not own.seeding:
+            return ""
+        async for row in view.iter_buckets():
             settings = try_get_replication(view, row.name)
             if settings is not None and open_seeding(view, own, settings, row.name):
                 return row.name

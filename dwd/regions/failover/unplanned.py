@@ -21,7 +21,7 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.job_spec import REASON, TO, FailoverSpec
-from dwd.regions.replication.shard_config import buckets_only_in
+from dwd.regions.replication.shard_config import find_buckets_only_in
 from dwd.regions.settings import WHEN_CUT_OFF
 
 
@@ -53,7 +53,7 @@ class FenceKind:
         quorum_warnings = await job_spec.check_majority(self._parts, source, force=force)
         silent_ms, stranded_buckets = (
             matrix.silent_ms(source),
-            buckets_only_in(self._parts.meta.view, source, but_not=[target]),
+            await find_buckets_only_in(self._parts.meta.view, source, but_not=[target]),
         )
         return JobPlan(
             steps=("fence and switch traffic",),

@@ -23,10 +23,10 @@ from dwd.regions.failover.core.reports import total_backlog
 from dwd.regions.failover.messages import AskStanding, RegionStanding
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.lag import read_backlogs
+from dwd.regions.replication.lag import read_backlogs, read_high_watermark
 from dwd.regions.replication.object_replicator import awaited_count
 from dwd.regions.replication.rollback.watermarks import Watermarks
-from dwd.regions.replication.shard_config import buckets_only_in, read_replication_states
+from dwd.regions.replication.shard_config import buckets_only_in, find_buckets_only_in
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
@@ -157,7 +157,7 @@ class WriteGate:
         deadline = self._new_deadline()
         federation = await self.apply_config(request.charter, asker)
         towards = [federation.charter.region_by_number(number) for number in request.towards]
-        mark = request.mark or await self._read_high_watermark(deadline)
+        mark = request.mark or await read_high_watermark(self._meta, deadline=deadline)
         is_recorded = awaited_count(self._meta.view) is not None  # as the failover's loss, for good
         all_backlogs = await read_backlogs(
             self._meta,
@@ -179,7 +179,10 @@ class WriteGate:
         compared = [] if request.without_accounts else towards
         equal = [await self._accounts.has_same_accounts(region, deadline=deadline) for region in compared]
         view = self._meta.view
-        stranded = buckets_only_in(view, federation.own, but_not=towards)
+        if request.bucket:
+            stranded = buckets_only_in(view, federation.own, but_not=towards, among=[request.bucket])
+        else:
+            stranded = await find_buckets_only_in(view, federation.own, but_not=towards)
         clashing = sorted({row.name for row in unsettled if row.notes.values(LIVE) and view.shared_bucket_id(row.name)})
         return RegionStanding(
             mark=mark,
@@ -189,20 +192,6 @@ class WriteGate:
             clashing=_list_visible_buckets(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
-
-    async def _read_high_watermark(self, deadline: float) -> int:
-        shares = {
-            group: await read_replication_states(self._meta, group, deadline=deadline) for group in self._meta.shards()
-        }
-        await self._meta.refresh_view(deadline=deadline)  # the view then has every bucket with a write
-        mark = 0
-        for row in self._meta.view.buckets():
-            for group in self._meta.holders(row.name):
-                share = shares.get(group, {}).get(row.name)
-                if share is None or share.adopting or share.created != row.created:
-                    return 0
-                mark = max(mark, share.head, row.created)
-        return mark
 
     async def _update_gates(self, federation: Federation, groups: list[GroupId]) -> None:
         """Sends the current write gate to the shards that are not known to have applied the current config revision.

@@ -9,6 +9,7 @@ therefore runs soon after that group gets a new leader, or the region is restore
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -26,8 +27,9 @@ from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.comparison import BucketDiff, Cause, Comparison
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
-from dwd.regions.replication.shard_config import try_get_replication
+from dwd.regions.replication.shard_config import list_bucket_names, try_get_replication
 from dwd.regions.replication.tree import Trees
+from dwd.runtime.concurrency import iter_with_pauses
 from dwd.runtime.worker import Progress
 
 EVERY_SECONDS = 3_600.0
@@ -120,9 +122,10 @@ class AntiEntropy:
         """
         view, pause_at = self._meta.view, self._clock.monotonic() + SLICE_SECONDS
         results: list[BucketDiff] = []
-        for name in [bucket] if bucket else [row.name for row in view.buckets()]:
+        names = [bucket] if bucket else list_bucket_names(view)
+        async for name in iter_with_pauses(names[bisect_left(names, start.bucket) :]):
             settings = try_get_replication(view, name)
-            if name < start.bucket or (settings is not None and not all(map(settings.is_stored_in, (own, other)))):
+            if settings is not None and not all(map(settings.is_stored_in, (own, other))):
                 continue
             lines = sum(1 + len(result.examples) for result in results)
             if results and (lines >= SLICE_LINES_MAX or self._clock.monotonic() >= pause_at):

@@ -21,7 +21,6 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.regions import Region, RegionState
-from dwd.base.replication import REPLICATION
 from dwd.base.units import counted, format_instant
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import require_version
@@ -40,6 +39,7 @@ from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopie
 from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.left_copies import LeftCopies, is_deleted_elsewhere, left_copies, read_locks
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
+from dwd.regions.replication.selected_buckets import SelectedBuckets
 from dwd.regions.replication.shard_config import DROP_COPIES, find_drop_job, try_get_replication
 from dwd.regions.replication.tree import Trees
 from dwd.runtime.worker import Progress
@@ -296,6 +296,7 @@ class LeftBuckets:
     def __init__(self, *, meta: MetaClient, kind: DropCopiesKind, jobs: JobStore, clock: Clock) -> None:
         self._meta, self._kind, self._jobs, self._clock = meta, kind, jobs, clock
         self._left = left_copies(meta, clock)
+        self._moved = SelectedBuckets(meta.view, self._find_move_time)
         self._due: dict[tuple[str, int], float] = {}
         """When to recheck each bucket that left this region, by its name and the time of its last move."""
 
@@ -304,12 +305,7 @@ class LeftBuckets:
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        configs = ((name, try_get_replication(view, name)) for name in view.buckets_with_document(REPLICATION))
-        moves = [
-            (name, config.moved_unix_ms)
-            for name, config in configs
-            if config and not config.is_stored_in(federation.own)
-        ]
+        moves = sorted((await self._moved.read(federation.own)).items())
         self._due = {move: self._due.get(move, 0.0) for move in moves}
         records = {record.name: record.value for record in self._left.read_local(view)}
         for name in records.keys() - dict(moves):
@@ -320,6 +316,11 @@ class LeftBuckets:
                     if await self._start_job_if_due(*move, records.get(move[0])):
                         self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
         return Progress.IDLE
+
+    def _find_move_time(self, own: Region, bucket: str) -> int | None:
+        """Returns when the bucket last moved in Unix milliseconds, or None if this region still stores it."""
+        settings = try_get_replication(self._meta.view, bucket)
+        return None if settings is None or settings.is_stored_in(own) else settings.moved_unix_ms
 
     async def _start_job_if_due(self, bucket: str, moved_unix_ms: int, left: LeftCopies | None) -> bool:
         """Starts the grace period or the job. Returns False while the copies wait. A deleted bucket has no grace."""

@@ -1,14 +1,18 @@
-"""Measures how far other regions lag behind this one. Any node can do so by asking the shards."""
+"""Measures how far other regions lag behind this one. Any node can do so by asking the shards.
+
+A node remembers which buckets are behind, and their last counts. It reads a bucket again only when that has changed.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from operator import itemgetter
 
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
-from dwd.base.regions import Federation
+from dwd.meta.backlog_counter import LaggingBucket, ShardLag
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
@@ -17,6 +21,7 @@ from dwd.meta.core.shard.replication.filters import fingerprint
 from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetBacklogs
 from dwd.meta.core.shard.replication.rows import Backlog, Feed, Share
 from dwd.regions.replication import shard_config
+from dwd.runtime.concurrency import iter_with_pauses
 
 COUNT_SECONDS = 1.0
 """The time that one call spends on counting long backlogs, in all shards together (`dwd.meta.backlog_counter`)."""
@@ -82,28 +87,76 @@ async def read_shard_backlogs(
     deadline: float,
 ) -> list[Backlog]:
     """Returns each region's backlogs in one shard."""
-    federation = meta.view.federation()
-    if federation is None:
+    if meta.view.federation() is None:
         return []
-    shares = await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)
-    behind = sum(not _is_delivered(share, feed) for share in shares.values() for feed in share.feeds)
+    if bucket:
+        shares = await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)
+        candidates = {bucket: LaggingBucket(share=shares.get(bucket))} if group in meta.holders(bucket) else {}
+    else:
+        candidates = (await _read_shard_lag(meta, group, deadline)).lagging
+    uncounted = (each.share for each in candidates.values() if exact or without_parked not in each.counts)
+    behind = sum(not _is_delivered(share, feed) for share in uncounted if share for feed in share.feeds)
     seconds = COUNT_SECONDS / max(1, behind * len(meta.holders(bucket) if bucket else meta.shards()))
     count = partial(
         _count_feeds, meta, group, without_parked=without_parked, seconds=None if exact else seconds, deadline=deadline
     )
     per_bucket: list[Backlog] = []
-    for row in (meta.view.bucket(bucket),) if bucket else meta.view.buckets():
-        if row is not None and group in meta.holders(row.name):
-            per_bucket += await _read_bucket_backlogs(
-                meta, group, federation, row, shares.get(row.name), count=count, deadline=deadline
-            )
+    async for name, lagging in iter_with_pauses(sorted(candidates.items(), key=itemgetter(0))):
+        backlogs = None if exact else lagging.counts.get(without_parked)
+        if backlogs is None and (row := meta.view.bucket(name)):
+            backlogs = await _read_bucket_backlogs(meta, group, row, lagging.share, count=count, deadline=deadline)
+            if not any(backlog.is_estimate for backlog in backlogs):
+                lagging.counts[without_parked] = backlogs
+        per_bucket += backlogs or ()
     return per_bucket
+
+
+async def read_high_watermark(meta: MetaClient, *, deadline: float) -> int:
+    """Returns a timestamp that no change before the call exceeds, or 0 while some bucket is still being set up."""
+    await meta.refresh_view(deadline=deadline)  # the view then has every bucket with a write
+    mark = 0
+    for group in meta.shards():
+        shard = await _read_shard_lag(meta, group, deadline)
+        if not all(each.is_set_up for each in shard.lagging.values()):
+            return 0
+        mark = max(mark, shard.newest)
+    return mark
+
+
+async def _read_shard_lag(meta: MetaClient, group: GroupId, deadline: float) -> ShardLag:
+    """Returns the buckets of a shard that may have a backlog. A call that runs out of time leaves less to the next."""
+    async with meta.shard_lags.lock(group, deadline=deadline) as (follower, shard):
+
+        def see(name: str, share: Share | None) -> None:
+            shard.lagging.pop(name, None)
+            if not follower.holds(name) or (row := meta.view.bucket(name)) is None:
+                return
+            shard.newest = max(shard.newest, row.created, share.head if share else 0)
+            if share is None or share.adopting or share.created != row.created:
+                shard.lagging[name] = LaggingBucket(share=share, is_set_up=False)
+            elif not _is_in_sync(meta, row, share):
+                shard.lagging[name] = LaggingBucket(share=share)
+            else:
+                for feed in share.feeds:
+                    meta.backlogs.forget(group, name, feed.region)
+
+        await follower.poll(deadline=deadline)
+        while not follower.is_current:
+            await follower.continue_scan(see, deadline=deadline)
+            await follower.show_changed(see, deadline=deadline)
+        return ShardLag(lagging=dict(shard.lagging), newest=shard.newest)
+
+
+def _is_in_sync(meta: MetaClient, row: BucketRow, share: Share) -> bool:
+    """Returns whether the shard replicates the bucket to all its regions, and they have acknowledged everything."""
+    peers = _get_filters_by_peer(meta, row, share)
+    is_following = _is_share_of(meta, row, share) and _list_following(share, peers) == peers.keys()
+    return is_following and all(_is_delivered(share, feed) for feed in share.feeds)
 
 
 async def _read_bucket_backlogs(
     meta: MetaClient,
     group: GroupId,
-    federation: Federation,
     row: BucketRow,
     share: Share | None,
     *,
@@ -114,7 +167,7 @@ async def _read_bucket_backlogs(
 
     If the shard is not yet set up to replicate the bucket to a region, that region is assumed to lack every object.
     """
-    peers = _get_filters_by_peer(meta, federation, row, share)
+    peers = _get_filters_by_peer(meta, row, share)
     by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()
     if share is not None and _is_share_of(meta, row, share):
@@ -136,10 +189,10 @@ async def has_complete_feed(
 
     It returns False only if the shard has no objects of the bucket, and otherwise raises Unavailable.
     """
-    federation, row = meta.view.federation(), meta.view.bucket(bucket)
+    row = meta.view.bucket(bucket)
     share = (await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)).get(bucket)
-    if federation is not None and row is not None and share is not None and _is_share_of(meta, row, share):
-        following = _list_following(share, _get_filters_by_peer(meta, federation, row, share))
+    if row is not None and share is not None and _is_share_of(meta, row, share):
+        following = _list_following(share, _get_filters_by_peer(meta, row, share))
         if region in following:
             return True
     usages = (await meta.read_group(group, GetUsage(bucket=bucket), deadline=deadline)).buckets
@@ -186,13 +239,13 @@ def _is_delivered(share: Share, feed: Feed) -> bool:
     return (feed.cursor, feed.small_due_unix_ms, feed.large_due_unix_ms) == (share.head, None, None)
 
 
-def _get_filters_by_peer(
-    meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None
-) -> dict[RegionId, str]:
+def _get_filters_by_peer(meta: MetaClient, row: BucketRow, share: Share | None) -> dict[RegionId, str]:
     """Returns a fingerprint of the bucket's replication filters for each peer region.
 
     If the bucket's settings are unreadable, it uses the fingerprints that the shard has stored in `share`.
     """
+    if (federation := meta.view.federation()) is None:
+        return {}
     settings = shard_config.try_get_replication(meta.view, row.name)
     if settings is not None:
         return {region.number: fingerprint(settings.encode_filters(region)) for region in settings.peers(federation)}

@@ -8,7 +8,6 @@ accepts clients.
 
 from __future__ import annotations
 
-import asyncio
 from dataclasses import replace
 
 from dwd.base.clock import Clock
@@ -25,6 +24,8 @@ from dwd.regions.replication import shard_config
 from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.read_through_server import require_shared_bucket
+from dwd.regions.replication.selected_buckets import SelectedBuckets
+from dwd.runtime.concurrency import iter_with_pauses
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 2.0
@@ -68,34 +69,37 @@ class SeedWatch:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
         self._marks: dict[AskSeeded, dict[RegionId, int]] = {}
-        self._control, self._quiet_at = 0, -1
+        self._unseeded = SelectedBuckets(meta.view, self._find_open_seeding)
         links.serve(AskSeeded, self._report_progress)
 
     def invalidate(self) -> None:
         """Makes the next run recheck all buckets."""
-        self._control += 1
+        self._unseeded.invalidate()
 
     async def work(self) -> Progress:
         """Marks each bucket as seeded once its source regions have sent all of its existing objects."""
-        view, federation, control = self._meta.view, self._meta.view.federation(), self._control
-        if federation is None or control == self._quiet_at or not self._meta.leads(CONTROL_GROUP):
+        federation = self._meta.view.federation()
+        if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         marks: dict[AskSeeded, dict[RegionId, int]] = {}
         unreachable: set[RegionId] = set()
-        for row in (row for page in view.bucket_pages() for row in page):
-            settings = shard_config.try_get_replication(view, row.name)
-            if settings is not None and (seeding := open_seeding(view, federation.own, settings, row.name)):
-                ask = AskSeeded(bucket=row.name, identity=view.shared_bucket_id(row.name), seeding=seeding, mark=0)
+        async for name in iter_with_pauses(sorted(await self._unseeded.read(federation.own))):
+            if ask := self._find_open_seeding(federation.own, name):  # the bucket may have changed meanwhile
                 marks[ask] = self._marks.get(ask, {})
-                if await self._is_seeding_done(
-                    ask, settings.source_regions(federation, seeding=True), marks[ask], unreachable
-                ):
+                sources = self._meta.view.replication(name).source_regions(federation, seeding=True)
+                if await self._is_seeding_done(ask, sources, marks[ask], unreachable):
                     await self._meta.set_bucket_document(
-                        row.name, SEEDED, seeding.encode(), fenced=False, deadline=self._new_deadline()
+                        name, SEEDED, ask.seeding.encode(), fenced=False, deadline=self._new_deadline()
                     )
-            await asyncio.sleep(0)
-        self._marks, self._quiet_at = marks, -1 if marks else control
+        self._marks = marks
         return Progress.IDLE
+
+    def _find_open_seeding(self, own: Region, bucket: str) -> AskSeeded | None:
+        view = self._meta.view
+        settings = shard_config.try_get_replication(view, bucket)
+        if settings is None or not (seeding := open_seeding(view, own, settings, bucket)):
+            return None
+        return AskSeeded(bucket=bucket, identity=view.shared_bucket_id(bucket), seeding=seeding, mark=0)
 
     async def _is_seeding_done(
         self, ask: AskSeeded, sources: tuple[Region, ...], marks: dict[RegionId, int], unreachable: set[RegionId]

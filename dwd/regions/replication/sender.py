@@ -3,6 +3,9 @@
 Its progress is stored in the shards, so a new shard leader continues where the old one stopped. Each combination of
 bucket, region and queue (`send_queues.py`) has its own task, which sends in time slices called turns. An unreachable
 region or a rejected bucket therefore delays nothing else.
+
+The worker reads a bucket when it begins to lead the shard, and then only when the bucket changes (`ShareFollower`). It
+remembers only the buckets that have work waiting.
 """
 
 from __future__ import annotations
@@ -11,23 +14,25 @@ import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice
 from typing import NamedTuple
 
 import structlog
 
 from dwd.base import backoff
 from dwd.base.errors import Busy, DwError, InvariantViolation, VersionRefused
-from dwd.base.ids import GroupId, LogIndex, RegionId
+from dwd.base.ids import GroupId, LogIndex, RegionId, Stamp
 from dwd.base.regions import Federation, Region
 from dwd.base.units import MIB
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.commands import ShareBucket
+from dwd.meta.core.shard.replication.commands import ForgetBucket, ShareBucket, SharedCommand
 from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.replication.rows import Feed, Share
+from dwd.meta.share_follower import ShareFollower
 from dwd.objects.context import Context
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import send_queues, shard_config
@@ -44,13 +49,16 @@ from dwd.regions.replication.send_queues import SendQueue
 from dwd.regions.replication.send_window import SendWindow
 from dwd.regions.replication.throttle import Throttle
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 LOOK_SECONDS = 0.1
 """The polling interval. Changes within one interval share a batch."""
 QUIET_SECONDS = 60.0
-"""The polling interval for unchanged shards, whose tombstones still have to be collected."""
+"""How often the worker looks for tombstones that have become old enough to be collected."""
+STEPS_MAX, STEPS_AT_ONCE = 64, 16
+"""How many buckets of a shard get a configuration command in one run, and how many of them concurrently."""
 ROOM_BYTES = 32 * MIB
 """The memory limit, per region, for batches of changes and for reads that the other region requests.
 
@@ -94,11 +102,34 @@ class Route(NamedTuple):
 
 @dataclass(slots=True, kw_only=True)
 class _RouteState:
-    """The backoff state and last error of a route with pending work."""
+    """A route with pending work: its state in the shard, its backoff and its last error."""
 
+    share: Share
+    feed: Feed
+    due_unix_ms: int
     not_before: float = 0.0
     failures: int = 0
     error: DwError | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class _LedShard:
+    """The work that waits in one shard, by bucket."""
+
+    follower: ShareFollower
+    position: LogIndex | None = None
+    """The shard's log position before the follower last polled it."""
+    routes: dict[str, dict[Route, _RouteState]] = field(default_factory=dict)
+    steps: dict[str, Share | None] = field(default_factory=dict)
+    """The buckets that need a configuration command."""
+    stepped: list[str] = field(default_factory=list)
+    """The buckets whose command was tried in the last run. They are read again, whatever came of it."""
+    tombstones: dict[str, Stamp] = field(default_factory=dict)
+    """The oldest tombstone that all regions have acknowledged."""
+
+    @property
+    def has_unread_or_steps(self) -> bool:
+        return bool(self.steps) or not self.follower.is_current
 
 
 class Sender:
@@ -123,11 +154,9 @@ class Sender:
         self._throttle = throttle
         self._tasks = tasks
         self._wake, self._is_paused = wake, is_paused
-        self._wanted: dict[GroupId, dict[str, ShareBucket]] = {}
-        self._wanted_stale = True
-        self._shares: dict[GroupId, tuple[LogIndex, dict[str, Share]]] = {}
+        self._shards: dict[GroupId, _LedShard] = {}
+        self._has_control_changed = True
         self._running: dict[Route, asyncio.Task[None]] = {}
-        self._turns: dict[Route, _RouteState] = {}
         self._budgets: dict[RegionId, ByteBudget] = {}
         self._windows: defaultdict[RegionId, SendWindow] = defaultdict(SendWindow)
         self.delegates: Delegates | None = None
@@ -135,13 +164,20 @@ class Sender:
         self._delegated = ByteBudget(self._clock, DELEGATED_BYTES_MAX)
         self._contended: set[tuple[RegionId, SendQueue]] = set()
         self._scheduled_at = 0.0
-        self._idle_state: tuple[dict[GroupId, LogIndex], float] = ({}, 0.0)
-        """The shards' log positions at the last idle run, and the time of the next unconditional check."""
+        self._idle_at: dict[GroupId, LogIndex] | None = None
+        """The shards' log positions at the last run, if that left nothing to do."""
+        self._collect_at = 0.0
         self._fence = ("", 0.0)
 
     def invalidate(self) -> None:
-        """Makes the worker reload the buckets and regions."""
-        self._wanted_stale = True
+        """Makes the worker read all buckets again."""
+        for shard in self._shards.values():
+            shard.follower.repeat_all()
+        self.on_control_changed()
+
+    def on_control_changed(self) -> None:
+        """Makes the worker look for changed buckets, regions and shards."""
+        self._idle_at, self._has_control_changed = None, True
         self._wake()
 
     def make_replicator(self, region: Region, row: BucketRow) -> ObjectReplicator:
@@ -183,7 +219,7 @@ class Sender:
 
     def get_route_errors(self) -> dict[Route, DwError]:
         """Returns the error of each route whose last attempt to send failed."""
-        return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
+        return {route: turns.error for route, turns in self._iter_routes() if turns.error is not None}
 
     async def work(self) -> Progress:
         """Reconciles the replication config of locally led shards, and starts the send tasks that are due."""
@@ -191,19 +227,25 @@ class Sender:
         if federation is None:
             return Progress.IDLE
         led = {group: self._meta.position(group) for group in self._meta.shards() if self._meta.leads(group)}
-        if not self._wanted_stale and led == self._idle_state[0] and self._clock.monotonic() < self._idle_state[1]:
+        if led == self._idle_at and self._clock.monotonic() < self._collect_at:
             return Progress.IDLE
-        # Do this before reading the shards, or a turn that ends meanwhile would restart from its old cursor.
-        self._running = {route: task for route, task in self._running.items() if not task.done()}
-        self._shares = {group: await self._read_shard_state(group) for group in led}
-        await self._load_desired_config()
-        changed = await self._reconcile_shards()
-        waiting = dict(self._iter_pending_routes())
-        self._turns = {route: self._turns.get(route, _RouteState()) for route in waiting}
+        self._idle_at, self._has_control_changed = None, False
+        self._shards = {
+            group: self._shards.get(group) or _LedShard(follower=ShareFollower(self._meta, group)) for group in led
+        }
+        self._forget_ended_tasks()
+        self._repeat_buckets_with_old_tombstones()
+        changed = False
+        for group, shard in self._shards.items():
+            await self._read_changes(group, shard, led[group])
+            changed = await self._run_steps(group, shard) or changed
         if federation.own.state not in HALTED and not await self._must_wait_for_unreplicated_count():
-            self._start_send_tasks(federation, waiting)
-        self._idle_state = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
-        return Progress.BUSY if changed else Progress.IDLE
+            self._start_send_tasks(federation)
+        if changed or any(shard.has_unread_or_steps for shard in self._shards.values()):
+            return Progress.BUSY
+        if not self._has_control_changed and not any(shard.routes or shard.stepped for shard in self._shards.values()):
+            self._idle_at = led
+        return Progress.IDLE
 
     async def _must_wait_for_unreplicated_count(self) -> bool:
         if (fence := awaited_count(self._meta.view)) is None:
@@ -214,47 +256,79 @@ class Sender:
             await self._meta.control(SetSetting(name=SENT_UNCOUNTED, value=fence.name), deadline=self._new_deadline())
         return True
 
-    async def _read_shard_state(self, group: GroupId) -> tuple[LogIndex, dict[str, Share]]:
-        position, cached = self._meta.position(group), self._shares.get(group)
-        if cached is not None and cached[0] == position:
-            return cached
-        return position, await shard_config.read_replication_states(self._meta, group, deadline=self._new_deadline())
+    def _forget_ended_tasks(self) -> None:
+        """Has the buckets of ended turns read again, or their next turns could start from an old cursor."""
+        for route in [route for route, task in self._running.items() if task.done()]:
+            del self._running[route]
+            if shard := self._shards.get(route.group):
+                shard.follower.repeat([route.bucket])
 
-    async def _load_desired_config(self) -> None:
-        view, federation = self._meta.view, self._meta.view.federation()
-        if not self._wanted_stale or federation is None:
+    def _repeat_buckets_with_old_tombstones(self) -> None:
+        if self._clock.monotonic() >= self._collect_at:
+            self._collect_at, now = self._clock.monotonic() + QUIET_SECONDS, self._clock.unix_ms()
+            for shard in self._shards.values():
+                shard.follower.repeat(
+                    name for name, oldest in shard.tombstones.items() if shard_config.is_collection_due(oldest, now)
+                )
+
+    async def _read_changes(self, group: GroupId, shard: _LedShard, position: LogIndex) -> None:
+        """Reads a bounded number of buckets. A scan waits until the buckets that it has found are set up."""
+        follower, see = shard.follower, partial(self._note_work, group, shard)
+        follower.repeat(shard.stepped)
+        shard.stepped.clear()
+        if position == shard.position:
+            follower.poll_control()
+        else:
+            await follower.poll(deadline=self._new_deadline())
+            shard.position = position
+        await follower.show_changed(see, deadline=self._new_deadline())
+        if len(shard.steps) < STEPS_MAX:
+            await follower.continue_scan(see, deadline=self._new_deadline())
+
+    def _note_work(self, group: GroupId, shard: _LedShard, bucket: str, share: Share | None) -> None:
+        """Replaces what is noted about a bucket. Nothing is sent while the shard has outdated settings for it."""
+        step = self._find_step(shard, bucket, share)
+        earlier = shard.routes.pop(bucket, {})
+        shard.tombstones.pop(bucket, None)
+        if step is None:
+            shard.steps.pop(bucket, None)
+        else:
+            shard.steps[bucket] = share
+        if share is None or isinstance(step, ShareBucket | ForgetBucket):
             return
-        self._wanted_stale = False
-        wanted: dict[GroupId, dict[str, ShareBucket]] = {}
-        try:
-            for page in view.bucket_pages():
-                for row in page:
-                    try:
-                        for group in self._meta.holders(row.name):
-                            wanted.setdefault(group, {})[row.name] = shard_config.desired_replication(
-                                view, federation, row
-                            )
-                    except VersionRefused as error:
-                        _log.warning(
-                            "bucket keeps its previous replication settings", bucket=row.name, error=str(error)
-                        )
-                    await asyncio.sleep(0)
-        except DwError:
-            self._wanted_stale = True
-            raise
-        self._wanted = wanted
+        if share.identity and share.collectable:
+            shard.tombstones[bucket] = share.collectable
+        for route, feed, due in _iter_pending_routes(group, share):
+            turns = earlier.get(route) or _RouteState(share=share, feed=feed, due_unix_ms=due)
+            turns.share, turns.feed, turns.due_unix_ms = share, feed, due
+            shard.routes.setdefault(bucket, {})[route] = turns
 
-    async def _reconcile_shards(self) -> bool:
-        """Runs the next configuration step for each bucket that needs one. Returns whether any did."""
-        changed, now = False, self._clock.unix_ms()
-        for group, (_, shares) in self._shares.items():
-            wanted = self._wanted.get(group, {})
-            for bucket in sorted({*shares, *wanted}):
-                step = shard_config.next_step(shares.get(bucket), wanted.get(bucket), now)
-                if step is not None and not shard_config.is_step_postponed(self._meta.view, step, now):
-                    with suppress(VersionRefused):  # `_load_desired_config` has named the bucket; the others go on
-                        changed = await self._reconcile_bucket(group, bucket, shares.get(bucket)) or changed
-        return changed
+    def _find_step(self, shard: _LedShard, bucket: str, share: Share | None) -> SharedCommand | None:
+        view, federation, now = self._meta.view, self._meta.view.federation(), self._clock.unix_ms()
+        if federation is None:
+            return None
+        row = view.bucket(bucket) if shard.follower.holds(bucket) else None
+        try:
+            wanted = None if row is None else shard_config.desired_replication(view, federation, row)
+        except VersionRefused as error:
+            _log.warning("bucket keeps its previous replication settings", bucket=bucket, error=str(error))
+            return None
+        step = shard_config.next_step(share, wanted, now)
+        return None if step is None or shard_config.is_step_postponed(view, step, now) else step
+
+    async def _run_steps(self, group: GroupId, shard: _LedShard) -> bool:
+        """Runs the next configuration step for some of the buckets that need one. Returns whether any did."""
+        shard.stepped = list(islice(shard.steps, STEPS_MAX))
+        shares = {bucket: shard.steps.pop(bucket) for bucket in shard.stepped}
+        results: list[bool] = []
+
+        async def run_step(bucket: str) -> None:
+            with suppress(VersionRefused):  # `_find_step` names the bucket; the others go on
+                results.append(await self._reconcile_bucket(group, bucket, shares[bucket]))
+
+        if shares:
+            await for_each_concurrent(shares, run_step, at_once=min(len(shares), STEPS_AT_ONCE))
+        return any(results)
 
     async def _reconcile_bucket(self, group: GroupId, bucket: str, share: Share | None) -> bool:
         """Sends a shard the next command that sets up or maintains a bucket's replication. Returns whether it sent one.
@@ -265,7 +339,6 @@ class Sender:
         row = (await self._meta.read(GetBucket(name=bucket), deadline=self._new_deadline())).bucket
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or view.bucket(bucket) != row:
-            self._wanted_stale = True
             return False
         wanted = None if row is None else shard_config.desired_replication(view, federation, row)
         command = shard_config.next_step(share, wanted, self._clock.unix_ms())
@@ -273,42 +346,34 @@ class Sender:
             await self._meta.shard(group, command, deadline=self._new_deadline())
         return command is not None
 
-    def _iter_pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
-        """Yields each pending route with its cursor state (`Feed`) and its due time in Unix milliseconds."""
-        for group, (_, shares) in self._shares.items():
-            for bucket, share in shares.items():
-                for feed in share.feeds:
-                    feed_due = 0 if feed.cursor < share.head else None
-                    dues = {
-                        SendQueue.FEED: feed_due,
-                        SendQueue.SMALL: feed.small_due_unix_ms,
-                        SendQueue.LARGE: feed.large_due_unix_ms,
-                    }
-                    for lane, due in dues.items():
-                        if due is not None:
-                            yield Route(group, bucket, feed.region, lane), (feed, due)
+    def _iter_routes(self) -> Iterator[tuple[Route, _RouteState]]:
+        return (item for shard in self._shards.values() for routes in shard.routes.values() for item in routes.items())
 
-    def _start_send_tasks(self, federation: Federation, waiting: dict[Route, tuple[Feed, int]]) -> None:
+    def _start_send_tasks(self, federation: Federation) -> None:
         """Starts a task that sends for one time slice on each route that is due, least recently served first."""
         regions = {region.number: region for region in federation.peers() if region.state not in HALTED}
         busy = Counter((route.region, route.lane) for route in self._running)
         now, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
         self._contended, self._scheduled_at = set(), now
-        for route, turns in sorted(self._turns.items(), key=lambda item: item[1].not_before):
-            feed, due = waiting[route]
-            if route in self._running or route.region not in regions or due > now_unix_ms or turns.not_before > now:
+        due = (
+            (route, turns)
+            for route, turns in self._iter_routes()
+            if turns.due_unix_ms <= now_unix_ms and turns.not_before <= now and route.region in regions
+        )
+        for route, turns in sorted(due, key=lambda item: item[1].not_before):
+            if route in self._running or self._shards[route.group].follower.has_changed(route.bucket):
                 continue
             if busy[route.region, route.lane] >= TURNS_MAX:
                 self._contended.add((route.region, route.lane))
                 continue
-            row, share = self._meta.view.bucket(route.bucket), self._shares[route.group][1][route.bucket]
+            row, share = self._meta.view.bucket(route.bucket), turns.share
             if row is None or row.created != share.created:
                 continue
             replicator = self.make_replicator(regions[route.region], row)
             if replicator.identity == share.identity:
                 busy[route.region, route.lane] += 1
                 self._running[route] = self._tasks.spawn(
-                    self._send_time_slice(route, replicator, feed, turns), name=self.name
+                    self._send_time_slice(route, replicator, turns.feed, turns), name=self.name
                 )
 
     async def _send_time_slice(
@@ -340,7 +405,9 @@ class Sender:
 
         After a failure the slice is kept short, so that a success clears the route's error soon.
         """
-        if turns.failures or route not in self._turns or self._meta.view.bucket(route.bucket) != row:
+        shard = self._shards.get(route.group)
+        is_pending = shard is not None and route in shard.routes.get(route.bucket, ())
+        if turns.failures or not is_pending or self._meta.view.bucket(route.bucket) != row:
             return False
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS
         return self._clock.monotonic() < min(began + seconds, self._scheduled_at + PAUSED_SECONDS)
@@ -351,3 +418,16 @@ class Sender:
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + LOCAL_SECONDS
+
+
+def _iter_pending_routes(group: GroupId, share: Share) -> Iterator[tuple[Route, Feed, int]]:
+    """Yields each pending route of a bucket with its cursor state (`Feed`) and its due time in Unix milliseconds."""
+    for feed in share.feeds:
+        dues = {
+            SendQueue.FEED: 0 if feed.cursor < share.head else None,
+            SendQueue.SMALL: feed.small_due_unix_ms,
+            SendQueue.LARGE: feed.large_due_unix_ms,
+        }
+        for lane, due in dues.items():
+            if due is not None:
+                yield Route(group, share.bucket, feed.region, lane), feed, due

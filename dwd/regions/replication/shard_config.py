@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain
 
 from dwd.base.errors import Unavailable, VersionRefused
-from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region
-from dwd.base.replication import Replication
+from dwd.base.replication import REPLICATION, Replication
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobRow
@@ -23,6 +24,7 @@ from dwd.meta.core.shard.replication.filters import fingerprint
 from dwd.meta.core.shard.replication.queries import ListShares
 from dwd.meta.core.shard.replication.rows import Share
 from dwd.meta.view import ControlView
+from dwd.runtime.concurrency import iter_with_pauses
 
 TOMBSTONE_MS_MIN = 7 * DAY_MS
 """How long tombstones are kept even if all regions have them.
@@ -45,14 +47,42 @@ def try_get_replication(view: ControlView, bucket: str) -> Replication | None:
         return None
 
 
-def buckets_only_in(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
-    """Returns the buckets stored in `region` that have no known full replica in any of the regions `but_not`."""
-    settings = ((row.name, try_get_replication(view, row.name)) for row in view.buckets())
-    return [
-        name
-        for name, config in settings
-        if config is None or (config.is_stored_in(region) and not any(map(config.is_full_replica, but_not)))
-    ]
+def buckets_only_in(
+    view: ControlView, region: Region, *, but_not: Sequence[Region], among: Iterable[str] | None = None
+) -> list[str]:
+    """Returns the buckets stored in `region` that have no known full replica in any of the regions `but_not`.
+
+    Without `among`, it reads all buckets at once, so prefer `find_buckets_only_in`.
+    """
+    names = (row.name for row in view.buckets()) if among is None else among
+    return [name for name in names if _is_only_in(try_get_replication(view, name), region, but_not)]
+
+
+async def find_buckets_only_in(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
+    """Does as `buckets_only_in`, in short steps. It skips the buckets with the default settings where it can."""
+    is_default_affected = _is_only_in(Replication(), region, but_not)
+    names = list_bucket_names(view) if is_default_affected else view.buckets_with_document(REPLICATION)
+    found: list[str] = []
+    async for name in iter_with_pauses(names):
+        found += buckets_only_in(view, region, but_not=but_not, among=[name])
+    return found
+
+
+def _is_only_in(settings: Replication | None, region: Region, but_not: Sequence[Region]) -> bool:
+    return settings is None or (settings.is_stored_in(region) and not any(map(settings.is_full_replica, but_not)))
+
+
+def list_bucket_names(view: ControlView) -> list[str]:
+    """Returns the sorted names of all buckets from the view's cache."""
+    return sorted(chain.from_iterable(view.buckets_by_policy().values()))
+
+
+async def read_all_settings(view: ControlView) -> dict[str, Replication | None]:
+    """Returns `try_get_replication` of every bucket by name. It reads only the buckets that have their own settings."""
+    settings: dict[str, Replication | None] = dict.fromkeys(list_bucket_names(view), Replication())
+    async for name in iter_with_pauses(view.buckets_with_document(REPLICATION)):
+        settings[name] = try_get_replication(view, name)
+    return settings
 
 
 def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
@@ -108,10 +138,13 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
         return wanted
     if share.adopting:
         return AdoptVersions(bucket=share.bucket)
-    old_unix_ms = now_unix_ms - TOMBSTONE_MS_MIN
-    if share.identity and share.collectable and stamp_ms(share.collectable) < old_unix_ms - COLLECT_EVERY_MS:
-        return CollectTombstones(bucket=share.bucket, before=stamp_from_unix_ms(old_unix_ms))
+    if share.identity and share.collectable and is_collection_due(share.collectable, now_unix_ms):
+        return CollectTombstones(bucket=share.bucket, before=stamp_from_unix_ms(now_unix_ms - TOMBSTONE_MS_MIN))
     return None
+
+
+def is_collection_due(oldest_tombstone: Stamp, now_unix_ms: int) -> bool:
+    return stamp_ms(oldest_tombstone) < now_unix_ms - TOMBSTONE_MS_MIN - COLLECT_EVERY_MS
 
 
 def is_step_postponed(view: ControlView, step: SharedCommand, now_unix_ms: int) -> bool:

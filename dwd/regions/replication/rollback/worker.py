@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
@@ -22,6 +23,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import Severity
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.shard.replication.queries import ListChangedShares
 from dwd.regions.accounts.receiver import AccountReceiver
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
@@ -139,7 +141,10 @@ class RollbackWatch:
         """Returns a number that changes whenever the shard's objects change."""
         if position := self._meta.position(group):
             return position
-        shares = await read_replication_states(self._meta, group, deadline=self._clock.monotonic() + LOCAL_SECONDS)
+        deadline = self._clock.monotonic() + LOCAL_SECONDS
+        if self._meta.version(CONTROL_GROUP) >= gates.CHANGED_SHARES:
+            return (await self._meta.read_group(group, ListChangedShares(), deadline=deadline)).index
+        shares = await read_replication_states(self._meta, group, deadline=deadline)
         return sum(share.head for share in shares.values())
 
     async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _PeerState) -> None:
@@ -161,7 +166,7 @@ class RollbackWatch:
         await self._learn_strong_buckets(peer)
         await self._accounts.pull_accounts(peer)
         view, clashing = self._meta.view, await self._accounts.find_name_clashes()
-        for row in view.buckets():
+        async for row in view.iter_buckets():
             identity = view.shared_bucket_id(row.name)
             if (row.name, identity) in state.purged or try_get_replication(view, row.name) is None:
                 continue
