@@ -25,14 +25,14 @@ from dwd.base.errors import DwError, InvalidArgument, InvariantViolation, Permis
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json, to_json
-from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.regions import Federation, FederationConfig, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.regions.failover.core import differences, loss_findings, obstacles
 from dwd.regions.failover.core.facts import RegionFacts
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
-from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_loss
+from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_buckets, judge_loss
 from dwd.regions.failover.core.reports import Arrears, sum_arrears
 from dwd.regions.failover.core.trial_results import Gap, TrialReport
 from dwd.regions.failover.derived_facts import derive_facts
@@ -41,8 +41,8 @@ from dwd.regions.failover.messages import AskInventory, EncodedInventory
 from dwd.regions.failover.trials.budget import OVERDUE_MS
 from dwd.regions.failover.trials.exchange import TrialExchange
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
-from dwd.regions.replication.shard_config import try_get_replication
-from dwd.runtime.concurrency import first_error, map_concurrent
+from dwd.regions.replication.shard_config import read_all_settings, try_get_replication
+from dwd.runtime.concurrency import first_error, iter_with_pauses, map_concurrent
 from dwd.runtime.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.worker import Progress
 
@@ -202,7 +202,7 @@ class ReadinessMonitor:
         if not any(response.error_code for response in responses.values()):
             unmeasured = [direction for direction in directions if not responses[direction.source].measures_backlogs]
             matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
-        report = self._compare(matrix, directions, responses)
+        report = await self._compare(matrix, directions, responses)
         if not source and not target and number > self._check_in_gauge:
             self._check_in_gauge = number
             counts = Counter(finding.target for finding in report.findings if finding.is_warning)
@@ -225,7 +225,7 @@ class ReadinessMonitor:
         responses = await self._fetch_with_trials(
             matrix, fetching, {source.name}, HURRIED_ASK_SECONDS, RECENT_TRIALS_MS
         )
-        report = self._compare(matrix, directions, responses)
+        report = await self._compare(matrix, directions, responses)
         lines = [
             f"{'not ready' if finding.is_warning else 'note'}: {finding.problem}; "
             f"in {finding.run_in}: {finding.command}"
@@ -248,7 +248,7 @@ class ReadinessMonitor:
         lost = [config.region_by_name(name) for name in dict.fromkeys(names)]
         fetching = partial(self._fetch_when_accounts_agree, matrix, ASK_SECONDS)
         responses = await self._fetch_with_trials(matrix, fetching, names, ASK_SECONDS, 0)
-        report = judge_loss(config, self._list_buckets(), _collect_facts(responses), lost)
+        report = await _judge_in_steps(config, await self._list_buckets(), _collect_facts(responses), lost)
         sources = [region for region in lost if report.target and not region.witness]
         directions = (Direction(source, config.region_by_name(report.target)) for source in sources)
         findings = (finding for each in directions for finding in self._check_direction(matrix, each, responses))
@@ -264,7 +264,7 @@ class ReadinessMonitor:
             config = matrix.federation.charter
             source, target = map(config.region_by_number, (source.number, target.number))
             if target.name in facts:
-                report = judge_loss(config, self._list_buckets(), facts, [source], target)
+                report = await _judge_in_steps(config, await self._list_buckets(), facts, [source], target)
                 outage = facts[target.name].outage
                 lines = [f"{target.name} {outage} (run `dwctl why cluster` there)"] if outage else []
                 return lines + loss_findings.describe_stopped_buckets(report)
@@ -410,10 +410,12 @@ class ReadinessMonitor:
             if record is None or record.value != configuration:
                 await self._stored.put(region.name, configuration)
 
-    def _compare(self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]) -> Readiness:
-        config, buckets, facts = matrix.federation.charter, self._list_buckets(), _collect_facts(responses)
+    async def _compare(
+        self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]
+    ) -> Readiness:
+        config, buckets, facts = matrix.federation.charter, await self._list_buckets(), _collect_facts(responses)
         findings: list[Finding] = []
-        losses = [judge_loss(config, buckets, facts, [each.source], each.target) for each in directions]
+        losses = [await _judge_in_steps(config, buckets, facts, [each.source], each.target) for each in directions]
         for direction, loss in zip(directions, losses, strict=True):
             if loss.has_target_reported:  # else one finding covers all buckets
                 findings += loss_findings.find_loss_obstacles(direction, loss)
@@ -422,11 +424,13 @@ class ReadinessMonitor:
         not_compared = dict.fromkeys(title for inventory in compared if inventory for title in inventory.not_compared)
         return Readiness(findings=_condense_findings(findings), not_compared=tuple(not_compared), losses=tuple(losses))
 
-    def _list_buckets(self) -> list[Bucket]:
+    async def _list_buckets(self) -> list[Bucket]:
         view = self._meta.view
+        federation = view.federation()
+        strong = {pact.bucket for pact in federation.charter.pacts} if federation else set()
         return [
-            Bucket(name=row.name, settings=try_get_replication(view, row.name), pact=view.get_strong_config(row.name))
-            for row in view.buckets()
+            Bucket(name=name, settings=settings, pact=view.get_strong_config(name) if name in strong else None)
+            async for name, settings in iter_with_pauses((await read_all_settings(view)).items())
         ]
 
     def _check_direction(
@@ -492,6 +496,18 @@ def has_peer_data_region(federation: Federation | None) -> bool:
     if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
         return False
     return bool(federation.peers())
+
+
+async def _judge_in_steps(
+    config: FederationConfig,
+    buckets: Iterable[Bucket],
+    facts: Mapping[str, RegionFacts],
+    lost: Collection[Region],
+    target: Region | None = None,
+) -> LossReport:
+    """Does as `judge_loss`, and lets the event loop run other tasks between buckets."""
+    verdicts = [each async for each in iter_with_pauses(judge_buckets(config, buckets, facts, lost, target))]
+    return replace(judge_loss(config, (), facts, lost, target), buckets=tuple(verdicts))
 
 
 def _select_directions(federation: Federation, source: str, target: str) -> list[Direction]:

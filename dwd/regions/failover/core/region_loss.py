@@ -14,6 +14,7 @@ Hazard: the rules repeat those of `dwd.regions.replication.quorum`, `dwd.regions
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from dwd.base.frozen import frozen
 from dwd.base.regions import FederationConfig, Region, RegionState
@@ -88,20 +89,45 @@ def judge_loss(
     """
     loss = _Loss(config=config, facts=facts, lost=tuple(lost))
     target = target or loss.choose_target()
-    known = {bucket.name: bucket for bucket in buckets}
-    for region in lost:
-        for name in facts[region.name].backlogs if region.name in facts else ():
-            known.setdefault(name, Bucket(name=name, settings=None))
     has_reported = target is not None and target.name in facts
     return LossReport(
         lost=tuple(region.name for region in lost),
         target=target.name if target else "",
         failover=_judge_failover(loss, target),
-        buckets=tuple(_judge_bucket(loss, known[name], target) for name in sorted(known)),
+        buckets=tuple(judge_buckets(config, buckets, facts, lost, target)),
         has_target_reported=has_reported,
         down=tuple(region.name for region in loss.list_down(target)) if target and has_reported else (),
         trials=facts[target.name].trials if target and has_reported else None,
     )
+
+
+def judge_buckets(
+    config: FederationConfig,
+    buckets: Iterable[Bucket],
+    facts: Mapping[str, RegionFacts],
+    lost: Collection[Region],
+    target: Region | None = None,
+) -> Iterator[BucketVerdict]:
+    """Yields `LossReport.buckets` one by one, so that a caller with many buckets can pause between them."""
+    loss = _Loss(config=config, facts=facts, lost=tuple(lost))
+    target = target or loss.choose_target()
+    known = {bucket.name: bucket for bucket in buckets}
+    for region in lost:
+        for name in facts[region.name].backlogs if region.name in facts else ():
+            known.setdefault(name, Bucket(name=name, settings=None))
+    gaps = (gap for each in facts.values() if each.trials for gap in each.trials.gaps)
+    named = set[str]().union(*(each.backlogs for each in facts.values()), *(gap.buckets or () for gap in gaps))
+    harmless: dict[Replication | None, BucketVerdict] = {}  # for buckets that the facts do not name
+    for name in sorted(known):
+        bucket = known[name]
+        is_ordinary = bucket.pact is None and name not in named
+        if is_ordinary and (same := harmless.get(bucket.settings)):
+            yield replace(same, bucket=name)
+            continue
+        verdict = _judge_bucket(loss, bucket, target)
+        if is_ordinary and verdict.verdict == Verdict():
+            harmless[bucket.settings] = verdict
+        yield verdict
 
 
 @frozen

@@ -16,6 +16,7 @@ from dwd.base.blocks import Owner
 from dwd.base.errors import Corrupt, InvalidArgument, NoSpace, Unavailable
 from dwd.base.ids import BLOCK_ID_BYTES, CONTROL_GROUP, BlockId, GroupId, hex_id
 from dwd.base.policy import Policy
+from dwd.base.settings.keys import split_key
 from dwd.base.units import KIB, MIB, join_first_few
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.one_node_writes import Permission, judge_one_node_writes
@@ -34,6 +35,7 @@ from dwd.regions.failover.core.trial_results import Dependency
 from dwd.regions.failover.trials.samples import key_dependency, read_tier_block
 from dwd.regions.failover.trials.survey import Survey
 from dwd.regions.failover.trials.tier_blocks import TierBlockFinder
+from dwd.runtime.concurrency import iter_with_pauses
 
 PROBE_SIZES = (64 * KIB, 256 * KIB, MIB, 4 * MIB)
 """The probe has the first of these sizes that is stored like a full block. Small blocks are only copied."""
@@ -43,6 +45,8 @@ LISTED_WHOLE_MAX = 100
 
 Trial = Callable[[float], Awaitable[None]]
 """Tries a dependency by the given monotonic deadline, and raises a DwError if it does not work, or NotTriedError."""
+_Users = dict[tuple[Policy, Permission], dict[str, Target]]
+"""For each way of writing, the buckets that use it, each with a probe."""
 
 
 class DependencyTrials:
@@ -50,11 +54,12 @@ class DependencyTrials:
         self._finder = finder
         self._context, self._meta, self._store, self._tiers = context, context.meta, store, tiers
 
-    def list_trials(self, survey: Survey) -> dict[Dependency, Trial]:
+    async def list_trials(self, survey: Survey) -> dict[Dependency, Trial]:
         """Returns everything that the surveyed buckets depend on, each with its trial."""
         if not survey.buckets:
             return {}
-        return dict((*self._list_shards(survey), *self._list_profiles(survey), *self._list_external(survey)))
+        profiles = self._list_profiles(await self._group_by_policy(survey))
+        return dict((*self._list_shards(survey), *profiles, *self._list_external(survey)))
 
     def _list_shards(self, survey: Survey) -> Iterator[tuple[Dependency, Trial]]:
         for group, names in survey.shards.items():
@@ -64,15 +69,24 @@ class DependencyTrials:
             )
             yield shard, partial(self._try_shard, group, names[0])
 
-    def _list_profiles(self, survey: Survey) -> Iterator[tuple[Dependency, Trial]]:
+    async def _group_by_policy(self, survey: Survey) -> _Users:
+        """Resolves the settings only once for all buckets that have the same policy and no settings of their own."""
         topology, version = self._meta.view.topology(), self._meta.version(CONTROL_GROUP)
         classes = ["", *(name for name in CLASS_PLACES if self._find_class_place(name))]
-        users = defaultdict[tuple[Policy, Permission], dict[str, Target]](dict)
-        for row in survey.buckets.values():
-            permission = judge_one_node_writes(row.name, policy_for(self._context, row, ""), topology, version)
-            for storage_class in classes:
-                policy = policy_for(self._context, row, storage_class)
+        configured = {split_key(row.name)[1].bucket async for row in iter_with_pauses(topology.settings)}
+        resolved: dict[tuple[Policy, str], tuple[Permission, list[Policy]]] = {}
+        users: _Users = defaultdict(dict)
+        async for row in iter_with_pauses(survey.buckets.values()):
+            key = row.policy, row.name if row.name in configured else ""
+            if key not in resolved:
+                policies = [policy_for(self._context, row, storage_class) for storage_class in classes]
+                resolved[key] = judge_one_node_writes(row.name, policies[0], topology, version), policies
+            permission, policies = resolved[key]
+            for storage_class, policy in zip(classes, policies, strict=True):
                 users[policy, permission].setdefault(row.name, Target(row, PROBE_KEY, storage_class))
+        return users
+
+    def _list_profiles(self, users: _Users) -> Iterator[tuple[Dependency, Trial]]:
         for (policy, permission), targets in users.items():
             target, profile = next(iter(targets.values())), policy.profile
             with suppress(InvalidArgument, Unavailable):  # the trial reports it

@@ -142,7 +142,7 @@ class TrialRunner:
         state = _Round(began=began, seconds=seconds, survey=survey, last=await self._store.load())
         self._finder.forget_deleted(survey)
         self._inconclusive = {key: at for key, at in self._inconclusive.items() if began - at < OVERDUE_MS / 1000}
-        trials, now_ms = self._trials.list_trials(survey), self._clock.unix_ms()
+        trials, now_ms = await self._trials.list_trials(survey), self._clock.unix_ms()
         for group, problem in survey.silent.items():
             state.silent[shard_dependency(group)] = Result(at_unix_ms=now_ms, problem=problem)
         await self._run_round(state, trials, age_ms_max)

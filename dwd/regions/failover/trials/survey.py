@@ -16,8 +16,8 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetHoldings
 from dwd.meta.usage import usage_in
 from dwd.regions.failover.core.trial_results import Stock
-from dwd.regions.replication.shard_config import try_get_replication
-from dwd.runtime.concurrency import map_concurrent
+from dwd.regions.replication.shard_config import read_all_settings
+from dwd.runtime.concurrency import iter_with_pauses, map_concurrent
 
 
 @frozen
@@ -37,8 +37,8 @@ class Survey:
 
 async def survey_buckets(meta: MetaClient, clock: Clock, *, deadline: float) -> Survey:
     """Reads the shards' running totals, so its cost does not depend on the number of objects."""
-    buckets, shards = _find_replicated_buckets(meta), defaultdict[GroupId, list[str]](list)
-    for name in buckets:
+    buckets, shards = await _find_replicated_buckets(meta), defaultdict[GroupId, list[str]](list)
+    async for name in iter_with_pauses(buckets):
         for group in meta.holders(name):
             shards[group].append(name)
     schemes, silent = defaultdict[str, set[str]](set), dict[GroupId, str]()
@@ -69,15 +69,15 @@ async def survey_buckets(meta: MetaClient, clock: Clock, *, deadline: float) -> 
     return Survey(buckets=buckets, shards=shards, stocks=stocks, tiers=tiers, silent=silent)
 
 
-def _find_replicated_buckets(meta: MetaClient) -> dict[str, BucketRow]:
+async def _find_replicated_buckets(meta: MetaClient) -> dict[str, BucketRow]:
     if (federation := meta.view.federation()) is None:
         return {}
-    peers = federation.peers()
+    peers, all_settings = federation.peers(), await read_all_settings(meta.view)
     return {
         row.name: row
-        for row in meta.view.buckets()
+        async for row in meta.view.iter_buckets()
         if row.state is BucketState.ACTIVE
-        and (settings := try_get_replication(meta.view, row.name))
+        and (settings := all_settings.get(row.name))
         and settings.is_stored_in(federation.own)
         and any(map(settings.is_stored_in, peers))
     }

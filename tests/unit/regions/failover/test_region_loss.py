@@ -21,6 +21,7 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction
 from dwd.regions.failover.core.region_loss import Bucket, judge_loss
 from dwd.regions.failover.core.reports import Arrears, Observation, Outlook, RegionReport
+from dwd.regions.failover.core.trial_results import Gap, TrialReport
 from dwd.regions.strong.core import bucket_config
 
 LOCAL, QUORUM = Replication(), Replication(consistency=Consistency.QUORUM)
@@ -309,3 +310,21 @@ def test_third_region_that_cannot_serve_its_data_is_not_counted_on(settings):
 def test_strong_bucket_is_unknown_if_nobody_could_ask_its_voters():
     (bucket,) = judge("eu us w", STRONG, us={"unasked_buckets": ("b",)}).buckets
     assert (bucket.service.outcome, "older release" in bucket.service.reason) == (Outcome.UNKNOWN, True)
+
+
+def test_each_of_many_buckets_is_judged_as_it_would_be_alone():
+    config = federate("eu us")
+    settings = [LOCAL, LOCAL, LOCAL, LOCAL, QUORUM, QUORUM, GUARDED, None, STRONG]
+    buckets = [
+        replace(make_bucket(config, each) if each else Bucket(name="", settings=None), name=f"b{number}")
+        for number, each in enumerate(settings)
+    ]
+    facts = report_facts(config)
+    gap = Gap(problem="could not read", command="", buckets=frozenset({"b2"}))
+    facts["eu"] = replace(facts["eu"], backlogs={"b1": {"us": BEHIND}})
+    facts["us"] = replace(facts["us"], trials=TrialReport(gaps=(gap,)))
+    lost = config.regions[:1]
+    together = judge_loss(config, buckets, facts, lost).buckets
+    assert [bool(each.verdict.findings) for each in together[:4]] == [False, True, True, False]
+    for bucket, verdict in zip(buckets, together, strict=True):
+        assert verdict in judge_loss(config, [bucket], facts, lost).buckets

@@ -102,7 +102,10 @@ class Standby:
 
 @pytest.fixture
 async def standby(tmp_path, monkeypatch):
-    monkeypatch.setattr(survey, "_find_replicated_buckets", lambda meta: {row.name: row for row in meta.view.buckets()})
+    async def find_all_buckets(meta):
+        return {row.name: row for row in meta.view.buckets()}
+
+    monkeypatch.setattr(survey, "_find_replicated_buckets", find_all_buckets)
     monkeypatch.setattr(runner, "REPEAT_SECONDS", 60)
     monkeypatch.setattr("dwd.regions.failover.trials.store.HOUR_MS", 10**15)
     async with tier_node(tmp_path) as site:
