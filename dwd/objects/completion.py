@@ -10,6 +10,7 @@ from itertools import pairwise
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.work import Work
 from dwd.meta.core.shard.commands import ChosenPart
 from dwd.meta.core.shard.rows import PartRow
@@ -18,6 +19,11 @@ from dwd.objects.core.hashers import COMPOSITE_ONLY, FULL_OBJECT_ONLY
 from dwd.objects.values import Checksum, Claim, CompletedPart, UploadInfo
 
 PARTS_A_PIECE = 250
+KEPT_CHECKSUMS_BYTES_MAX = COMMAND_BYTES_MAX // 2
+"""Longer checksums of all parts are verified but not kept. That takes over 5,000 parts with SHA-512.
+
+They would not fit in the commands that complete, replicate and restore the object.
+"""
 
 
 @frozen
@@ -44,6 +50,7 @@ def assemble_parts(
             "objects.invalid_part_order", "parts must be listed in ascending order, without duplicates"
         )
     size = 0
+    checksums_bytes = sum(len(stored[part.number].checksum) for part in parts if part.number in stored)
     chosen: list[ChosenPart] = []
     part_checksums: list[tuple[Checksum | None, int]] = []
     for position, part in enumerate(parts):
@@ -51,7 +58,8 @@ def assemble_parts(
             yield
         row, checksum = _find_stored_part(part, stored)
         size += row.size
-        chosen.append(ChosenPart(number=row.number, etag=row.etag, checksum=row.checksum))
+        kept = row.checksum if checksums_bytes <= KEPT_CHECKSUMS_BYTES_MAX else ""
+        chosen.append(ChosenPart(number=row.number, etag=row.etag, checksum=kept))
         part_checksums.append((checksum, row.size))
     object_checksum = yield from _combine_checksums(upload, part_checksums, claim)
     _verify_claim(claim, object_checksum, size)

@@ -5,15 +5,21 @@ from __future__ import annotations
 import base64
 import hashlib
 import zlib
+from dataclasses import replace
 
 import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
+from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.work import run_to_completion
+from dwd.meta.codec import encode_envelope
+from dwd.meta.core.apply import Envelope
+from dwd.meta.core.shard.commands import CompleteUpload
 from dwd.meta.core.shard.rows import PartRow
 from dwd.objects.completion import PARTS_A_PIECE, assemble_parts
 from dwd.objects.core.checksums import PARTS_A_PIECE as CRCS_A_PIECE
+from dwd.objects.core.checksums import checksum_text
 from dwd.objects.values import NO_CLAIM, Checksum, ChecksumKind, Claim, CompletedPart, UploadInfo
 
 PARTS_MAX = 10_000
@@ -79,3 +85,29 @@ def test_completion_is_refused_when_a_part_is_missing_out_of_order_or_another() 
         with pytest.raises(InvalidArgument) as caught:
             run_to_completion(assemble_parts(upload(composite=False), parts, stored, claim))
         assert caught.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("kind", "count", "are_kept"),
+    [
+        (ChecksumKind.SHA256, PARTS_MAX, True),
+        (ChecksumKind.SHA512, 5_000, True),
+        (ChecksumKind.SHA512, PARTS_MAX, False),
+    ],
+)
+def test_completion_fits_in_a_command_with_the_longest_checksums(
+    kind: ChecksumKind, count: int, are_kept: bool
+) -> None:
+    digest = hashlib.new(kind.value).digest()
+    text = checksum_text(Checksum(kind=kind, value=base64.b64encode(digest).decode()))
+    stored = {number: replace(part(number), checksum=text) for number in range(1, count + 1)}
+    info = replace(upload(composite=True), checksum_kind=kind)
+    made = run_to_completion(assemble_parts(info, tuple(map(asked, stored.values())), stored, NO_CLAIM))
+    command = CompleteUpload(bucket="b", key="k" * 1024, bucket_epoch=1, upload="u", parts=made.chosen, etag=made.etag)
+    assert (
+        len(encode_envelope(Envelope(session=1, sequence=1, lowest=1, version=1, command=command))) <= COMMAND_BYTES_MAX
+    )
+    assert {chosen.checksum for chosen in made.chosen} == {text if are_kept else ""}
+    assert (
+        made.checksum.value == f"{base64.b64encode(hashlib.new(kind.value, digest * count).digest()).decode()}-{count}"
+    )
