@@ -148,6 +148,7 @@ class Upload:
         self._is_small = length is not None and length <= SMALL_UPLOAD_BYTES
         if length is not None and length <= max(WHOLE_BYTES_MAX, self._inline_bytes_max):
             return await self._store_whole(body)
+        _check_size(length or 0)
         chunker, errors = Chunker(), list[BaseException]()
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -200,8 +201,7 @@ class Upload:
         async with aclosing(body.chunks()) as chunks:
             while (chunk := await self._receive(chunks, tasks)) is not None:
                 self.stored.size += len(chunk)
-                if self.stored.size > OBJECT_BYTES_MAX:
-                    raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
+                _check_size(self.stored.size)
                 blocks = chunker.feed(chunk)
                 del chunk  # a joined block has its own copy, and no budget counts this one
                 while blocks:
@@ -415,6 +415,11 @@ class Upload:
                 await asyncio.shield(self._context.meta.keyed(command, deadline=self.deadline))
             except DwError:
                 return
+
+
+def _check_size(size: int) -> None:
+    if size > OBJECT_BYTES_MAX:
+        raise InvalidArgument("objects.too_large", "an object can be at most 5 TiB", limit=OBJECT_BYTES_MAX)
 
 
 def _apply_packing(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlock:

@@ -16,7 +16,7 @@ import pytest
 from dwd.api.s3.body import UploadBody
 from dwd.api.s3.core.payload import plan_payload
 from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown, Unavailable
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, OBJECT_BYTES_MAX
 from dwd.meta.core.shard.commands import DropStaged, PutObject, PutPart, StageBlocks
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.objects.memory_budgets import WRITING_BYTES_MAX
@@ -50,6 +50,14 @@ async def test_every_written_block_is_given_up_when_the_body_breaks_off(node: Ob
         await put(node, Pieces(5, breaks=True))
     assert node.shelf.writes == 5
     assert (node.shelf.held, await counts(node)) == ({}, (0, 0))
+
+
+async def test_body_is_not_read_when_its_declared_size_is_above_the_limit(node: ObjectNode) -> None:
+    body = BytesBody(pattern(BLOCK_BYTES))
+    body.length = OBJECT_BYTES_MAX + 1
+    with pytest.raises(InvalidArgument, match="at most 5 TiB"):
+        await put(node, body)
+    assert node.shelf.writes == 0
 
 
 async def test_other_blocks_are_given_up_when_one_cannot_be_written(node: ObjectNode) -> None:
