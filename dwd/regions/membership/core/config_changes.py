@@ -74,6 +74,7 @@ def invite(charter: FederationConfig, invitation: Invitation, now_unix_ms: int) 
         raise AlreadyExists(
             "federation.name_taken", f"region {invitation.name} already exists", hint="choose another name"
         )
+    _require_room(charter)
     others = [old for old in charter.invitations if old.name != invitation.name and old.expires_unix_ms > now_unix_ms]
     if len(others) >= INVITATIONS_MAX:
         raise Busy(
@@ -106,11 +107,7 @@ def admit(
         )
     if known is not None:
         raise AlreadyExists("federation.cluster_known", f"the cluster has already joined as region {known.name}")
-    if len(charter.members()) >= MEMBERS_MAX or len(charter.regions) >= REGION_ID_MAX:
-        raise InvalidArgument(
-            "federation.full",
-            (f"a federation can have at most {MEMBERS_MAX} regions at a time, and {REGION_ID_MAX} over its lifetime"),
-        )
+    _require_room(charter)
     region = Region(
         number=RegionId(len(charter.regions) + 1),
         name=invitation.name,
@@ -125,6 +122,14 @@ def admit(
     )
     remaining = tuple(candidate for candidate in charter.invitations if candidate is not invitation)
     return with_region(replace(charter, invitations=remaining), region)
+
+
+def _require_room(charter: FederationConfig) -> None:
+    if len(charter.members()) >= MEMBERS_MAX or len(charter.regions) >= REGION_ID_MAX:
+        raise InvalidArgument(
+            "federation.full",
+            (f"a federation can have at most {MEMBERS_MAX} regions at a time, and {REGION_ID_MAX} over its lifetime"),
+        )
 
 
 def secede(federation: Federation) -> FederationConfig:

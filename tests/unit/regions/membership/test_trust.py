@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import RegionId
 from dwd.base.regions import FederationConfig, Invitation, RegionState
 from dwd.base.strong_buckets import Pact
 from dwd.meta.core.control.replication.commands import VoteOnCharter
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.regions.failover.messages import AskStanding
-from dwd.regions.membership.core.config_changes import invite, with_region
+from dwd.regions.membership.core.config_changes import MEMBERS_MAX, admit, invite, with_region
 from dwd.regions.membership.messages import Ballot, Greeting
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import World, clusters
@@ -32,6 +32,15 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 def invite_sa(known: FederationConfig) -> FederationConfig:
     return invite(known, Invitation(token="t", name="sa", witness=False, priority=0, expires_unix_ms=10), 0)
+
+
+def test_a_full_federation_issues_no_invitation() -> None:
+    config = FederationConfig(identity="f", revision=1)
+    for name in (f"r{number}" for number in range(MEMBERS_MAX)):
+        config = invite(config, Invitation(token=name, name=name, witness=False, priority=0, expires_unix_ms=10), 0)
+        config = admit(config, name, cluster=name, endpoints=("host:1",), authorities="")
+    with pytest.raises(InvalidArgument, match="at most 32 regions"):
+        invite_sa(config)
 
 
 def forgeries(true: FederationConfig) -> Iterator[bytes]:
