@@ -36,12 +36,12 @@ REST_SECONDS, SETTLE_SECONDS_MAX = 8, 30
 
 
 @contextmanager
-def open_store(*, quick: bool) -> Iterator[Store]:
+def open_store(*options: str, quick: bool) -> Iterator[Store]:
     with (
         tempfile.TemporaryDirectory(prefix="dwd-limits-") as folder,
         closing(Store(Path(folder), quick=quick)) as store,
     ):
-        store.create()
+        store.create(*options)
         yield store
 
 
@@ -56,7 +56,9 @@ def run_case(case: Case, store: Store | None) -> list[str]:
         traceback.print_exc()
         print(store.cluster.complaints() if store else "", flush=True)
         reached = "failed!"
-    return [case.name, reached, report_holds(store) if store else "", f"{time.monotonic() - began:.0f}"]
+    row = [case.name, reached, report_holds(store) if store else "", f"{time.monotonic() - began:.0f}"]
+    print(f"    {reached}, after {row[-1]} s", flush=True)
+    return row
 
 
 def report_holds(store: Store) -> str:
@@ -116,7 +118,7 @@ def main() -> int:
     case_rows, store_rows = [run_case(case, None) for case in by_store.pop("", [])], []
     with open_store(quick=options.quick) if by_store else nullcontext() as empty:
         for name, sharing in by_store.items():
-            with open_store(quick=options.quick) as store:
+            with open_store(*(word for case in sharing for word in case.options), quick=options.quick) as store:
                 case_rows += [run_case(case, store) for case in sharing]
                 store_rows.append(compare(name, store, empty or store))
     missed = show_table("Cases", ("case", "reached", "longest hold, ms", "seconds"), case_rows)

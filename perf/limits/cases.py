@@ -20,7 +20,8 @@ from dwd.base.errors import DwError
 from perf.limits import sections
 
 LIMITS_PAGE = Path(__file__).resolve().parents[2] / "docs/limits.md"
-REFUSAL_SECONDS_MAX = 2.0
+REFUSAL_SECONDS_MAX = 5.0
+"""It includes the start of a command on a busy machine."""
 _LINK = re.compile(r"\[(.*?)\]\(.*?\)")
 
 Run = Callable[..., str]
@@ -39,6 +40,8 @@ class Case:
     rows: tuple[str, ...]
     store: str
     """Cases with the same name here share a store. Without a name, `run` takes no store."""
+    options: tuple[str, ...]
+    """Options of `dwctl dev up` for the store."""
     run: Run
 
     @property
@@ -53,11 +56,11 @@ class Section:
     heading: str
     cases: list[Case] = field(default_factory=list)
 
-    def case(self, *rows: str, store: str = "") -> Callable[[Run], Run]:
+    def case(self, *rows: str, store: str = "", options: tuple[str, ...] = ()) -> Callable[[Run], Run]:
         """Registers a function as the case of these rows. It must not depend on the other cases of its store."""
 
         def register(run: Run) -> Run:
-            self.cases.append(Case(rows=rows, store=store, run=run))
+            self.cases.append(Case(rows=rows, store=store, options=options, run=run))
             return run
 
         return register

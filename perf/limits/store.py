@@ -46,9 +46,12 @@ class Store:
 
     def __init__(self, folder: Path, *, quick: bool) -> None:
         self.folder, self.quick = folder, quick
+        self.config = DevFolder(root=folder).config(NODE)
         self.holds_ms: Counter[str] = Counter()
         """The longest hold of the event loop during `watch_loop`, by the place in the code."""
         self._counts = folder / "counts"
+        self.environment = Meter.environment(self._counts)
+        """The node gets these variables at its next start."""
         self._connection, self._watch = ExitStack(), ExitStack()
         self._is_watched = False
 
@@ -57,11 +60,9 @@ class Store:
 
     def create(self, *options: str) -> None:
         """Creates and starts the store, with these options of `dwctl dev up`."""
-        environment = Meter.environment(self._counts)
-        self._run_dev("up", "--nodes", "1", "--profile", "auto", *options, environment=environment)
+        self._run_dev("up", "--nodes", "1", "--profile", "auto", *options)
         self._run_dev("stop", NODE)
-        config = DevFolder(root=self.folder).config(NODE)
-        config.write_text(_DEVELOPMENT_SETTINGS.sub("", config.read_text()))
+        self.config.write_text(_DEVELOPMENT_SETTINGS.sub("", self.config.read_text()))
         self._start()
         self.s3.create_bucket(Bucket=UNRELATED)
 
@@ -69,12 +70,22 @@ class Store:
         self._connection.close()
         dwctl(self.folder, "dev", "down", "--dir", str(self.folder), check=False)
 
-    def dwctl(self, *arguments: str) -> dict[str, Any]:
+    def dwctl(self, *arguments: str, check: bool = True) -> dict[str, Any]:
         """Runs dwctl with --json, and returns its answer. Raises Refused if it fails."""
         try:
-            return dwctl(self.folder, *arguments)
+            return dwctl(self.folder, *arguments, check=check)
         except SystemExit as failure:
             raise Refused(str(failure.code)) from None
+
+    def back_up_and_restore(self, bucket: str, to_bucket: str, *options: str) -> None:
+        """Backs up the whole store, and restores one bucket into a new one."""
+        if not (vault := self.folder / "vault").exists():
+            vault.mkdir()
+            recipient = self.dwctl("backup", "keygen", f"{vault}.key")["recipient"]
+            self.dwctl("backup", "repo", "add", "vault", str(vault), "--recipient", recipient)
+            self.dwctl("backup", "policy", "set", "nightly", "--repo", "vault")
+        self.dwctl("backup", "run", "nightly")
+        self.dwctl("restore", "vault", "--bucket", bucket, "--to-bucket", to_bucket, "--yes", *options)
 
     @contextmanager
     def stopped(self) -> Iterator[StoppedCluster]:
@@ -108,7 +119,7 @@ class Store:
         holds = self._watch.enter_context(self.meter.watch_holds())
 
     def _start(self) -> None:
-        self._run_dev("start", NODE, environment=Meter.environment(self._counts))
+        self._run_dev("start", NODE)
         self.cluster = Cluster.existing(self.folder)
         self.meter = Meter({NODE: self.cluster.pids[0]}, self._counts)
         self.s3 = client_at(self.cluster.s3, self.cluster.s3["endpoint"], read_seconds=READ_SECONDS, signature="s3v4")
@@ -116,8 +127,8 @@ class Store:
         if self._is_watched:
             self._begin_watch()
 
-    def _run_dev(self, *arguments: str, environment: dict[str, str] | None = None) -> None:
-        dwctl(self.folder, "dev", *arguments, "--dir", str(self.folder), environment=environment)
+    def _run_dev(self, *arguments: str) -> None:
+        dwctl(self.folder, "dev", *arguments, "--dir", str(self.folder), environment=self.environment)
 
 
 def apply_offline(cluster: StoppedCluster, group: GroupId, commands: Iterable[Command]) -> None:

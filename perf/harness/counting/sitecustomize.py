@@ -23,6 +23,8 @@ from pathlib import Path
 from typing import Any
 
 FOLDER, ORDER = "COUNTS_FOLDER", "order"
+SMALL_PARTS = "ALLOW_SMALL_PARTS"
+"""With this variable, an upload may have parts of any size. Otherwise 10,000 parts take 49 GiB."""
 SIGNAL = signal.SIGUSR1
 OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
 """What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
@@ -154,6 +156,8 @@ def install() -> None:
         return
     _ = signal.signal(SIGNAL, Counting(Path(folder)).signalled)
     name_threads()
+    if SMALL_PARTS in os.environ:
+        vars(import_module("dwd.meta.core.shard.uploads"))["PART_BYTES_MIN"] = 1
 
 
 install()
