@@ -5,6 +5,8 @@ from __future__ import annotations
 import itertools
 import sys
 from collections.abc import Iterator, Sequence
+from typing import Any
+from unittest.mock import patch
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.core.apply import Command
@@ -13,6 +15,7 @@ from dwd.meta.core.control.queries import GetBucket, GetBucketDocuments
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.store.database import SqliteTx
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
 from dwd.net.keys.keyring import decrypt_keyring
 from dwd.objects.at_rest import ObjectKeys
@@ -20,6 +23,8 @@ from perf.harness.seeding import StoppedCluster
 from perf.limits.store import NODE, apply_offline
 
 FIRST_SHARD = GroupId(1)
+_COUNTS = {"SELECT count(*) FROM buckets", "SELECT count(*) FROM users"}
+"""Each creation checks the limit with one of these. Seeding skips them, or it would take quadratic time."""
 
 
 def add_customers(cluster: StoppedCluster, model: str, names: Sequence[str]) -> None:
@@ -43,7 +48,12 @@ def add_customers(cluster: StoppedCluster, model: str, names: Sequence[str]) -> 
                 document = stored.document.replace(model.encode(), name.encode())
                 yield SetBucketDocument(bucket=name, kind=stored.kind, document=document)
 
-    apply_offline(cluster, CONTROL_GROUP, build_commands())
+    def read_row(tx: SqliteTx, statement: str, *parameters: Any) -> Any:
+        return (0,) if statement in _COUNTS else plain(tx, statement, *parameters)
+
+    plain = SqliteTx.row
+    with patch.object(SqliteTx, "row", read_row):
+        apply_offline(cluster, CONTROL_GROUP, build_commands())
 
 
 def add_versions(cluster: StoppedCluster, bucket: str, key: str, count: int) -> None:

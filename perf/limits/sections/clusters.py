@@ -43,7 +43,7 @@ section = Section("Clusters and regions")
 @contextmanager
 def open_control_group() -> Iterator[tuple[Callable[[Command], None], Callable[[], Topology]]]:
     """Yields functions that apply a command to the control group of a new cluster, and that read its topology."""
-    cluster, shards = ClusterId(1), (ShardRange(start=b"", group=GroupId(1)),)
+    cluster, shards = ClusterId("0" * 32), (ShardRange(start=b"", group=GroupId(1)),)
     with tempfile.TemporaryDirectory(prefix="dwd-limits-") as folder:
         machine = SqliteMachine(Path(folder), cluster=cluster, group=CONTROL_GROUP, files=OsFiles(), just_made=True)
         with closing(machine), closing(GroupReader(CONTROL_GROUP, lambda: machine.live, vfs="")) as reader:
@@ -102,13 +102,17 @@ def most_regions() -> str:
     return "32, in the shared configuration alone"
 
 
-@section.case("Devices", store="devices", options=("--devices", "64"))
+@section.case("Devices", store="devices", options=("--devices", "16"))
 def most_devices(store: Store) -> str:
+    def describe_device(number: int) -> str:
+        (path := store.folder / f"device{number}").mkdir()
+        return f'\n[[device]]\npath = "{path}"\n'
+
+    with store.stopped():
+        store.config.write_text(store.config.read_text() + "".join(map(describe_device, range(16, 64))))
+    until("all devices are known", lambda: len(store.dwctl("cluster", "status", check=False)["devices"]) == 64)
     write_and_read(store, [f"spread-{number}" for number in range(4)], MIB)
-    status = store.dwctl("cluster", "status")
-    expect("the devices", len(status["devices"]), 64)
-    past = store.folder / "past.toml"
-    past.write_text(f'{store.config.read_text()}\n[[device]]\npath = "{store.folder}/past"\n')
+    (past := store.folder / "past.toml").write_text(store.config.read_text() + describe_device(64))
 
     def check_config() -> None:
         command = [sys.executable, "-m", "dwd.node.cli", "check-config", "--config", str(past)]
