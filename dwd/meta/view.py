@@ -403,9 +403,9 @@ class ControlView:
         """Returns the names of the IAM entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.list_names, kind=kind, attribute=attribute))
 
-    def list_iam_holders(self, *prefixes: str) -> list[tuple[Entity, str]]:
+    def list_iam_holders(self, *prefixes: str, only: Entity | None = None) -> list[tuple[Entity, str]]:
         """Returns the IAM entities that have an attribute with one of these prefixes, without caching."""
-        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix)) for prefix in prefixes)
+        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix, only=only)) for prefix in prefixes)
         return sorted({entity for entities in lists for entity in entities})
 
     def list_iam_page(self, kind: Entity, start: str, limit: int, path_prefix: str = "/") -> list[str]:

@@ -96,10 +96,13 @@ def group_users_by_login(reader: Reader) -> dict[str, list[str]]:
     return users
 
 
-def list_with_prefix(reader: Reader, prefix: str) -> list[tuple[Entity, str]]:
-    """Returns the entities that have an attribute whose name starts with `prefix`."""
-    statement = "SELECT DISTINCT kind, name FROM iam WHERE attribute >= ? AND attribute < ? ORDER BY 1, 2"
-    rows = reader.rows(statement, (prefix, prefix + "\U0010ffff")) if is_supported(reader) else ()
+def list_with_prefix(reader: Reader, prefix: str, only: Entity | None = None) -> list[tuple[Entity, str]]:
+    """Returns the entities, of all kinds or `only` of one, that have an attribute whose name starts with `prefix`."""
+    statement = (
+        "SELECT DISTINCT kind, name FROM iam WHERE attribute >= ? AND attribute < ? AND kind = coalesce(?, kind) "
+        "ORDER BY 1, 2"
+    )
+    rows = reader.rows(statement, (prefix, prefix + "\U0010ffff", only)) if is_supported(reader) else ()
     return [(Entity(kind), name) for kind, name in rows]
 
 
