@@ -55,10 +55,9 @@ class RebuildChecker:
         """
         views, now_ms = self._topology.devices(), self._clock.unix_ms()
         gone = {device, *(view.device for view in views.values() if is_dead(view, now_ms, dead_after_ms))}
-        epoch = self._topology.layout().epoch
-        while (layout := self._topology.layout_of(epoch)) is not None:  # for the devices of removed nodes
+        epochs = map(LayoutEpoch, range(1, self._topology.layout().epoch + 1))  # the stored ones can have gaps
+        for layout in filter(None, map(self._topology.layout_of, epochs)):  # for the devices of removed nodes
             gone.update(placed.device for placed in layout.devices if placed.device not in views)
-            epoch = LayoutEpoch(epoch - 1)
         if self._needless.get(device) != gone:  # the answer changes only with the devices that are gone
             if not await self.can_rebuild(gone):
                 return False

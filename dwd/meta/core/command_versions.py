@@ -31,6 +31,7 @@ from dwd.meta.core.control.commands import (
     OperatorCommand,
     RemoteCommand,
     RepairShardMap,
+    RetireLayouts,
     ReturnDevice,
     SetBucketDocument,
     SetQuota,
@@ -128,7 +129,7 @@ SINCE: Mapping[type[object], int] = {
 
 An entry must never change once it has been released.
 """
-_WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket, RevertKeys)
+_WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket, RetireLayouts, RevertKeys)
 """The command types that `_find_version_of_fields` examines."""
 
 
@@ -148,6 +149,8 @@ def _find_version_of_fields(command: object) -> int | None:
         return gates.TRASH
     if type(command) is RevertKeys and (command.unversioned or any(each.trashed for each in command.reversions)):
         return gates.TRASH
+    if type(command) is RetireLayouts and command.keep:
+        return gates.LAYOUT_GAPS
     key = command.key if isinstance(command, ChangeIam) else command
     if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
         return KEY_OPTIONS_VERSION

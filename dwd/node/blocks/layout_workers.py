@@ -8,20 +8,27 @@ Each block's metadata names the layout under which it was written. A layout is r
 ever names an unknown layout:
 
 1. The next layout has been active for a while, so writes that used the old layout have finished or failed.
-2. Every shard is fenced: it rejects new references to the old layout.
+2. Every shard is fenced: it rejects new references to the old layout and to all older ones.
 3. Every shard then confirms that no block references the layout, including blocks that await garbage collection.
-4. The control Raft group marks the layout retired. Devices then reject writes that use it (`dwd.blocks.devices.fence`).
+4. The control Raft group marks the layout retired.
+
+A fence leaves existing references alone. A block that cannot be repaired therefore keeps only its own layout, and later
+layouts retire around it (from `gates.LAYOUT_GAPS` on). Devices reject writes below the oldest layout in use
+(`dwd.blocks.devices.fence`). A late write for a layout in a gap is refused by its shard, and leaves only orphans.
 """
 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
+from itertools import pairwise, takewhile
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict
-from dwd.base.ids import CONTROL_GROUP, DeviceId, LayoutEpoch, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, stamp_ms
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
@@ -134,7 +141,7 @@ class LayoutWorker:
 
 
 class RetireWorker:
-    """The worker that retires the layouts that no block uses any more, oldest first."""
+    """The worker that retires the layouts that no block uses any more."""
 
     name = "blocks.retire"
     idle_seconds = 5.0
@@ -158,49 +165,46 @@ class RetireWorker:
         """Retires the old layouts that no shard uses, after fencing them in every shard."""
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        below = self._find_retirable_bound()
-        if below is None:
+        shards, old = self._meta.shards(), self._list_old_epochs()
+        unused = await self._select_unused(old, shards)
+        if not unused:
             return Progress.IDLE
-        below = min(below, await self._read_oldest_epoch(below))
-        if not self._has_live_layout_below(below):
-            return Progress.IDLE
-        for group in self._meta.shards():
-            await self._meta.shard(group, FenceLayouts(below=below), deadline=self._make_deadline())
-        below = min(below, await self._read_oldest_epoch(below))
-        if not self._has_live_layout_below(below):
-            return Progress.IDLE  # a write that came before the fence: once it is moved, this goes on
+        fence = LayoutEpoch(unused[-1] + 1)
+        for group in shards:
+            await self._meta.shard(group, FenceLayouts(below=fence), deadline=self._make_deadline())
+        unused = await self._select_unused(unused, shards)
+        if not unused or self._meta.shards() != shards:
+            return Progress.IDLE  # a write came before the fence, or a new shard may lack the fence
+        keep = tuple(epoch for epoch in old if epoch < unused[-1] and epoch not in unused)
+        command = RetireLayouts(below=LayoutEpoch(unused[-1] + 1), keep=keep)
         try:
-            await self._meta.control(RetireLayouts(below=below), deadline=self._make_deadline())
+            await self._meta.control(command, deadline=self._make_deadline())
         except Busy:
             return Progress.THROTTLED
-        _log.info("layouts retired", below=below)
+        _log.info("layouts retired", below=command.below, kept=keep)
         return Progress.BUSY
 
-    def _find_retirable_bound(self) -> LayoutEpoch | None:
-        """Returns the newest layout epoch (version number) whose predecessors are all old enough to retire."""
+    def _list_old_epochs(self) -> list[LayoutEpoch]:
+        """Returns the epochs (version numbers) of the layouts that are old enough to retire, oldest first."""
         rows = [row for row in self._meta.view.topology().layouts if not row.retired]
-        now, epoch = self._clock.unix_ms(), None
-        for successor in rows[1:]:
-            if now - stamp_ms(successor.applied) < self._after_ms:
-                break
-            epoch = successor.epoch
-        return epoch
+        applied_ms_max = self._clock.unix_ms() - self._after_ms
+        pairs = takewhile(lambda pair: stamp_ms(pair[1].applied) <= applied_ms_max, pairwise(rows))
+        return [row.epoch for row, _ in pairs]
 
-    def _has_live_layout_below(self, below: LayoutEpoch) -> bool:
-        return any(row.epoch < below and not row.retired for row in self._meta.view.topology().layouts)
-
-    async def _read_oldest_epoch(self, default: LayoutEpoch) -> LayoutEpoch:
-        """Returns the oldest layout epoch that any shard uses, or `default` if that is older.
+    async def _select_unused(self, epochs: list[LayoutEpoch], shards: Sequence[GroupId]) -> list[LayoutEpoch]:
+        """Returns those of `epochs` that no shard uses. Without `gates.LAYOUT_GAPS`, it stops at the first used one.
 
         The reads are linearizable. Raises Unavailable.
         """
-        oldest = default
-        for group in self._meta.shards():
-            counts = await self._meta.read_group(group, GetCounts(), deadline=self._make_deadline())
-            oldest = min([oldest, *(use.epoch for use in counts.epochs if use.blocks)])
-            if not self._has_live_layout_below(oldest):
+        for group in shards:
+            if not epochs:
                 break  # nothing can retire, so the other shards need not be woken
-        return oldest
+            counts = await self._meta.read_group(group, GetCounts(), deadline=self._make_deadline())
+            used = {use.epoch for use in counts.epochs if use.blocks}
+            if used and self._meta.version(CONTROL_GROUP) < gates.LAYOUT_GAPS:
+                epochs = [epoch for epoch in epochs if epoch < min(used)]
+            epochs = [epoch for epoch in epochs if epoch not in used]
+        return epochs
 
     def _make_deadline(self) -> float:
         return self._clock.monotonic() + ASK_SECONDS
@@ -219,7 +223,7 @@ class FenceWorker:
         self._meta = meta
 
     async def work(self) -> Progress:
-        """Makes this node's writable devices reject writes that use a retired layout."""
+        """Makes this node's writable devices reject writes below the oldest layout in use."""
         in_use = [row.epoch for row in self._meta.view.topology().layouts if not row.retired]
         devices = self._local.writable() if in_use else ()
         return await self._steps.run(devices, lambda device: self._local.raise_fence(device, in_use[0]))

@@ -50,6 +50,10 @@ class Control:
     def leads(self, group: GroupId) -> bool:
         return self.leading and group == CONTROL_GROUP
 
+    def version(self, _group: GroupId) -> int:
+        """The version of release 1.4. test_layout_retirement.py covers later ones."""
+        return 21
+
     def shards(self) -> tuple[GroupId, ...]:
         return tuple(GroupId(group) for group in self.used)
 

@@ -203,13 +203,14 @@ class ApplyLayout:
 
 @frozen
 class RetireLayouts:
-    """Retires the layouts with an epoch lower than `below`. Receipt.count is the number retired.
+    """Retires the layouts with an epoch lower than `below`, except those in `keep`. Receipt.count is their number.
 
     Every shard must already reject new blocks in those layouts, and must have reported that no block still uses them.
     The newest layout is never retired, and the newest retired one is kept for rollback.
     """
 
     below: LayoutEpoch
+    keep: tuple[LayoutEpoch, ...] = ()
 
 
 @frozen

@@ -16,7 +16,7 @@ from dwd.base.units import KIB
 from dwd.meta.core.control.commands import ApplyLayout, DropStagedLayout, RetireLayouts, StageLayout
 from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, Reader
 
 LAYOUTS_MAX = 64
 """The maximum number of layouts in use. At the limit, a new layout must wait for rebalancing to retire others."""
@@ -75,17 +75,22 @@ def apply_layout(control: Control, command: ApplyLayout, at: At) -> Receipt:
 
 
 def retire_layouts(control: Control, command: RetireLayouts, at: At) -> Receipt:
-    control.tx.run(
-        "UPDATE layouts SET retired = 1 WHERE retired = 0 AND epoch < ? AND epoch < (SELECT max(epoch) FROM layouts)",
-        (command.below,),
-    )
-    removed = control.tx.changed()
-    if removed:
+    retiring = list_retiring_epochs(control.tx, command)
+    if retiring:
+        control.tx.run_many("UPDATE layouts SET retired = 1 WHERE epoch = ?", [(epoch,) for epoch in retiring])
         control.tx.run(
             "DELETE FROM layouts WHERE retired = 1 AND epoch < (SELECT max(epoch) FROM layouts WHERE retired = 1)"
         )
         control.touched.add(Part.TOPOLOGY)
-    return Receipt(index=at.index, stamp=at.stamp, count=removed)
+    return Receipt(index=at.index, stamp=at.stamp, count=len(retiring))
+
+
+def list_retiring_epochs(reader: Reader, command: RetireLayouts) -> list[LayoutEpoch]:
+    """Returns the epochs of the layouts that the command would retire, oldest first."""
+    live = [
+        LayoutEpoch(epoch) for (epoch,) in reader.rows("SELECT epoch FROM layouts WHERE retired = 0 ORDER BY epoch")
+    ]
+    return [epoch for epoch in live[:-1] if epoch < command.below and epoch not in command.keep]
 
 
 def has_room_for_layout(count: int, total_bytes: int, new_bytes: int) -> bool:

@@ -159,7 +159,7 @@ async def test_device_is_no_source_for_a_rebuild_when_it_is_listed_as_up_but_doe
         shard.close()
 
 
-@pytest.mark.parametrize("fate", ["up", "lost", "removed"])
+@pytest.mark.parametrize("fate", ["up", "lost", "removed", "removed before a gap"])
 async def test_retired_device_that_no_row_names_is_needed_once_the_rebuilt_copy_is_gone(tmp_path, fate):
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         (retired,), (holder,) = cluster.devices_of(1), cluster.devices_of(2)
@@ -179,6 +179,11 @@ async def test_retired_device_that_no_row_names_is_needed_once_the_rebuilt_copy_
             cluster.topology.set_health(holder, DeviceHealth.LOST)
         elif fate == "removed":
             del cluster.topology.views[holder]
+        elif fate == "removed before a gap":
+            del cluster.topology.views[holder]
+            first = cluster.topology.layouts[0]
+            alone = tuple(replace(device, device=retired) for device in cluster.topology.layouts[-1].devices)
+            cluster.topology.layouts.append(replace(cluster.topology.layouts[-1], epoch=first.epoch + 3, devices=alone))
         assert await checker.can_do_without(retired, dead_after_ms=0) == (fate == "up")
         shard.close()
 

@@ -11,12 +11,14 @@ from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.base.settings.keys import split_key
+from dwd.base.units import join_first_few
 from dwd.meta.core import absences
 from dwd.meta.core.control import commands, quotas, reshardings
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, PublishResharding, SetBucketDocument, SetQuota
 from dwd.meta.core.control.events import of_nodes, table
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.events.of_nodes import node_name
+from dwd.meta.core.control.layouts import list_retiring_epochs
 from dwd.meta.core.control.settings.commands import ChangeSettings
 from dwd.meta.core.control.settings.table import read_setting
 from dwd.meta.core.tx import Reader
@@ -44,6 +46,8 @@ def layout_staged_events(reader: Reader, command: commands.StageLayout) -> Itera
 def layout_retired_events(reader: Reader, command: commands.RetireLayouts) -> Iterator[RecordEvent]:
     newest = (reader.row("SELECT max(epoch) FROM layouts") or (0,))[0] or 0
     text = f"No data lies by layouts before {min(command.below, newest)} any more"
+    if command.keep:
+        text = f"Layouts no longer in use: {join_first_few(list_retiring_epochs(reader, command))}"
     yield RecordEvent(kind="layout.retired", text=text, causes=(Cause(kinds=("layout.applied",)),))
 
 
