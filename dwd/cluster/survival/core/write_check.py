@@ -7,9 +7,10 @@ partition. The survival simulator compares it with real writes.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterator, Set
+from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import replace
 from functools import lru_cache
+from itertools import chain, filterfalse
 
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
@@ -167,38 +168,37 @@ class WriteCheck:
         if capacity is None:
             yield Finding(outcome=Outcome.UNKNOWN, need=Need.WRITES, text="the cluster has no layout yet")
             return
-        permissions = self.judge_stranded_buckets(capacity)
-        if allowed := [bucket for bucket, permission in permissions.items() if permission is Permission.ALLOWED]:
+        permissions = self.group_stranded_buckets(capacity)
+        if allowed := sorted(permissions.get(Permission.ALLOWED, ())):
             text = f"new objects in {join_first_few(allowed, 3)} would lack their second copy until repair can add it"
             yield Finding(outcome=Outcome.SERVES, need=Need.WRITES, text=text)
-        if buckets := [bucket for bucket, permission in permissions.items() if permission is not Permission.ALLOWED]:
+        if buckets := _list_refused(permissions):
             left = f"only {capacity.writable}" if capacity.writable.devices else "no device"
             text = f"writes to {join_first_few(buckets, 3)} would fail: {left} would accept data"
-            commands: tuple[str, ...] = (
-                (ENABLE_ONE_NODE_WRITES,) if Permission.NOT_ENABLED in permissions.values() else ()
-            )
-            if Permission.FORBIDDEN in permissions.values():
+            commands: tuple[str, ...] = (ENABLE_ONE_NODE_WRITES,) if Permission.NOT_ENABLED in permissions else ()
+            if Permission.FORBIDDEN in permissions:
                 commands += tuple(self._list_commands(loss, gone, capacity))
             yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=commands)
         elif filled := self._rebuild.find_filled_nodes(gone):
             later = replace(capacity, writable=self._find_writable(gone | self._hardware.list_devices(filled)))
-            if buckets := self._list_unwritable(later):
+            if buckets := _list_refused(self.group_stranded_buckets(later)):
                 names = self._hardware.format_nodes(filled)
                 text = f"writes to {join_first_few(buckets, 3)} would fail once the rebuild has filled {names}"
                 yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=(ADD_NODES,))
 
-    def judge_stranded_buckets(self, capacity: Capacity) -> dict[str, Permission]:
-        """Returns the buckets whose new blocks would not survive one more loss, and whether they may be written."""
-        configured = {split_key(row.name)[1].bucket for row in self._snapshot.topology.settings}
-        permissions: dict[str, Permission] = {}
+    def group_stranded_buckets(self, capacity: Capacity) -> dict[Permission, list[str]]:
+        """Returns the buckets whose new blocks would not survive one more loss, by whether they may be written."""
+        configured = {split_key(row.name)[1].bucket for row in self._snapshot.topology.settings} - {""}
+        groups: dict[Permission, list[str]] = {}
         for policy, buckets in self._snapshot.policies.items():
             if predict_write(policy, self._tier, capacity):
                 continue
-            if plain := next((bucket for bucket in buckets if bucket not in configured), None):  # it stands for all
-                permissions |= dict.fromkeys(buckets, self.judge_one_node_write(plain, policy, capacity))
-            for bucket in configured.intersection(buckets):
-                permissions[bucket] = self.judge_one_node_write(bucket, policy, capacity)
-        return {bucket: permissions[bucket] for bucket in sorted(permissions)}
+            own = configured.intersection(buckets) if configured else configured
+            if plain := list(filterfalse(own.__contains__, buckets)):  # one of them stands for all
+                groups.setdefault(self.judge_one_node_write(plain[0], policy, capacity), []).extend(plain)
+            for bucket in own:
+                groups.setdefault(self.judge_one_node_write(bucket, policy, capacity), []).append(bucket)
+        return groups
 
     def judge_one_node_write(self, bucket: str, policy: Policy, capacity: Capacity) -> Permission:
         """Returns whether a block that `predict_write` rejects would be stored on one node."""
@@ -206,10 +206,6 @@ class WriteCheck:
         if not (is_small and capacity.unreachable and capacity.writable.devices):
             return Permission.FORBIDDEN
         return judge_one_node_writes(bucket, policy, self._snapshot.topology, self._snapshot.active_version)
-
-    def _list_unwritable(self, capacity: Capacity) -> list[str]:
-        permissions = self.judge_stranded_buckets(capacity)
-        return [bucket for bucket, permission in permissions.items() if permission is not Permission.ALLOWED]
 
     def _find_writable(self, gone: Set[DeviceId]) -> Domains:
         """Returns the shape of the remaining writable devices. Equal losses on nodes of equal size share the work."""
@@ -226,7 +222,7 @@ class WriteCheck:
         missing = [view for view in views if view.device in gone or view.device not in self._readable]
         staying = [view for view in views if view.is_placeable and view.device in self._readable - gone]
         smaller = Capacity(layout=device_domains(staying), writable=capacity.writable, unreachable=0)
-        if not staying or self._list_unwritable(smaller):
+        if not staying or _list_refused(self.group_stranded_buckets(smaller)):
             yield ADD_NODES
         yield from self._list_removals(loss, missing)
 
@@ -237,3 +233,8 @@ class WriteCheck:
         names = self._hardware.list_names({view.node for view in missing} - running)
         for name in names:
             yield f"dwctl node remove {quote_for_shell(name)} --force" + ("" if name == names[-1] else " --no-wait")
+
+
+def _list_refused(groups: Mapping[Permission, list[str]]) -> list[str]:
+    refused = (names for permission, names in groups.items() if permission is not Permission.ALLOWED)
+    return sorted(chain.from_iterable(refused))
