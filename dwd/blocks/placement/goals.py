@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 from dwd.base.policy import Goal, Policy
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.kinds import OneOf
-from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import BucketRow
 
 if TYPE_CHECKING:
+    from dwd.base.settings.proposal import Texts
     from dwd.meta.view import ControlView
 
 GOALS_A_PAGE = 1_000
@@ -38,16 +38,18 @@ def policy_of(bucket: BucketRow, settings: Stored) -> Policy:
     return with_goal(bucket.policy, GOAL.effective_value(settings, bucket=bucket.name))
 
 
-def group_buckets_by_policy(view: ControlView, settings: Topology | None = None) -> dict[Policy, tuple[str, ...]]:
+def group_buckets_by_policy(view: ControlView, proposed: Texts | None = None) -> dict[Policy, tuple[str, ...]]:
     """Returns the sorted names of the buckets with each storage policy, including its survival goal.
 
-    It reads no bucket's row. `settings` replaces the stored settings.
+    It reads no bucket's row. `proposed` replaces the stored settings.
     """
-    topology, prefix = settings or view.topology(), GOAL.key(bucket="b").removesuffix("b")
-    texts = {row.name.removeprefix(prefix): row.value for row in topology.settings if row.name.startswith(prefix)}
+    settings: Stored = proposed or view.topology()
+    stored = proposed.by_key.items() if proposed else ((row.name, row.value) for row in view.topology().settings)
+    prefix = GOAL.key(bucket="b").removesuffix("b")
+    texts = {key.removeprefix(prefix): text for key, text in stored if key.startswith(prefix)}
     examples = {text: bucket for bucket, text in texts.items()}
-    goals = {text: GOAL.effective_value(topology, bucket=bucket) for text, bucket in examples.items()}
-    usual, groups = GOAL.effective_value(topology), dict[Policy, tuple[str, ...]]()
+    goals = {text: GOAL.effective_value(settings, bucket=bucket) for text, bucket in examples.items()}
+    usual, groups = GOAL.effective_value(settings), dict[Policy, tuple[str, ...]]()
     for policy, names in view.buckets_by_policy().items():
         if not texts:
             groups[with_goal(policy, usual)] = names
