@@ -116,4 +116,6 @@ def list_names_in_rows(rows_by_table: Mapping[str, Iterable[Row]]) -> set[Name]:
                 names.update((_HOLDERS[row[0]], row[1]) for row in rows if row[0] in _HOLDERS)
             case "accounts":
                 names.update((_ACCOUNTS[row[0]], row[1]) for row in rows if row[0] in _ACCOUNTS)
+            case _:
+                pass
     return names

@@ -114,7 +114,7 @@ class ControlReader:
     def iter_buckets(self, outdated: Outdated) -> Iterator[tuple[str, SavedBucket | None]]:
         """Yields the outdated buckets in name order, with None for those that are gone."""
         for name, row in self.iter_bucket_rows(outdated):
-            yield name, row and snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ()))
+            yield name, snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ())) if row else None
 
     def iter_bucket_rows(self, outdated: Outdated) -> Iterator[tuple[str, BucketRow | None]]:
         view = self._dr.meta.view

@@ -128,6 +128,7 @@ class SqliteMachine:
         self._applying: tuple[Entry, Configuration] | None = None
         """The entry of the command being applied, and the group's members at its index."""
         self._opened: _Open | None = None
+        self._version: int
         with translate_db_errors("opening the database"):
             path = self._generations.live() or create_first_database(
                 self._generations, cluster, group, versions.oldest, vfs

@@ -152,12 +152,12 @@ class WriteCheck:
         if self._next_layout is None:
             return present
         later = replace(present, layout=self._next_layout, unreachable=len(self._placed_next - (self._readable - gone)))
-        return max(present, later, key=lambda capacity: len(self._list_unwritable(capacity)))
+        return max(present, later, key=lambda capacity: len(_list_refused(self.group_stranded_buckets(capacity))))
 
     def list_unwritable_buckets(self, gone: Set[DeviceId]) -> list[str]:
         """Returns the buckets that would reject new objects as soon as these devices are gone."""
         capacity = self.find_capacity(gone)
-        return [] if capacity is None else self._list_unwritable(capacity)
+        return [] if capacity is None else _list_refused(self.group_stranded_buckets(capacity))
 
     def check(self, loss: Loss, gone: Set[DeviceId]) -> Iterator[Finding]:
         """Yields findings about buckets that would reject new objects, or store them on one node.

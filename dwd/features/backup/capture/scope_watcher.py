@@ -43,7 +43,7 @@ KEYS_AT_ONCE = 32
 DELETED_BUCKETS_MAX = 10_000
 SEARCHED_MAX = 1_000
 """The most owners that are searched for among the users one by one. For more, one pass over the users is faster."""
-_Item = TypeVar("_Item", SavedBucket, SavedUser)
+_Item = TypeVar("_Item", bound=SavedBucket | SavedUser)
 _get_name = attrgetter("name")
 
 
@@ -108,7 +108,7 @@ class ScopeWatcher:
     ) -> Iterator[None]:
         """Adds the outdated buckets and their owners, one bucket a step."""
         for name, row in self._reader.iter_bucket_rows(outdated):
-            buckets[name] = row and snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ()))
+            buckets[name] = snapshot_bucket(self._dr.meta.view, row, outdated.portable.get(name, ())) if row else None
             owners.update([row.owner] if row else ())
             self._keep_row(name, row)
             yield
