@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from dwd.api.s3.core.conditions import parse_condition
 from dwd.base.frozen import frozen
+from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.work import Work
 from dwd.objects.s3protocol.xml_read import (
     child_texts_by_name,
@@ -21,7 +22,8 @@ from dwd.objects.s3protocol.xml_write import collect_rows, document, element
 from dwd.objects.values import Sighting
 
 KEYS_MAX = 1_000
-DOCUMENT_BYTES_MAX = 4 * 1024 * 1024
+DOCUMENT_BYTES_MAX = KEYS_MAX * 8 * KEY_BYTES_MAX
+"""A byte of a key takes up to six in XML, such as `&quot;`. The rest is for version IDs, conditions and markup."""
 
 
 @frozen

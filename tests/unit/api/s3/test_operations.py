@@ -242,6 +242,14 @@ async def test_batch_delete_tells_of_each_key(running: Gateway) -> None:
     assert texts(await running.call("GET", "/bkt"), "Key") == []
 
 
+@pytest.mark.slow
+async def test_batch_delete_accepts_the_most_and_longest_keys_with_escapes(running: Gateway) -> None:
+    objects = (f"<Object><Key>{number:04}{'&quot;' * 1_020}</Key></Object>" for number in range(1_000))
+    answer = await running.call("POST", "/bkt?delete", f"<Delete>{''.join(objects)}</Delete>".encode())
+    assert answer.status == 200
+    assert (len(texts(answer, "Key")), texts(answer, "Code")) == (1_000, [])
+
+
 TEXT = "Grüße an 日本語 😀, sehr lang " * 8
 
 
