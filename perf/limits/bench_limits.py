@@ -5,6 +5,7 @@
 Each case seeds a store of one node, uses the feature and tries one past the limit. Its figure is the longest time for
 which the event loop ran without a turn for timers, in processor time. Cases that do not disturb each other share a
 store. After them, the daemon's processor time is compared with that of an empty store, which runs at the same time.
+If the store has a backup policy, so has the empty one.
 """
 
 from __future__ import annotations
@@ -18,7 +19,8 @@ import time
 import traceback
 from collections import defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager, nullcontext
+from functools import cache
 from pathlib import Path
 
 from perf.harness.aim_table import show_table
@@ -91,6 +93,7 @@ def compare_requests(store: Store, empty: Store, send: Callable[[Store], object]
 def compare(name: str, store: Store, empty: Store) -> list[str]:
     """Returns the store's row of the table. It first lets the work that the cases caused come to an end."""
     with store.watch_loop(), empty.watch_loop():
+        empty.s3.put_object(Bucket=UNRELATED, Key="key", Body=BODY)  # a node that was unused for long costs less
         for _ in range(SETTLE_SECONDS_MAX // 2):
             rest_ms, empty_ms = measure_rest_ms(store, empty, 2)
             if rest_ms - empty_ms < REST_MORE_MS_MAX:
@@ -116,11 +119,21 @@ def main() -> int:
             by_store[case.store].append(case)
     print(f"load average {os.getloadavg()[0]:.1f}", flush=True)
     case_rows, store_rows = [run_case(case, None) for case in by_store.pop("", [])], []
-    with open_store(quick=options.quick) if by_store else nullcontext() as empty:
+    with ExitStack() as running:
+
+        @cache
+        def open_empty_store(*, with_backups: bool) -> Store:
+            empty = running.enter_context(open_store(quick=options.quick))
+            if with_backups:
+                empty.back_up()
+            return empty
+
         for name, sharing in by_store.items():
             with open_store(*(word for case in sharing for word in case.options), quick=options.quick) as store:
                 case_rows += [run_case(case, store) for case in sharing]
-                store_rows.append(compare(name, store, empty or store))
+                empty = open_empty_store(with_backups=bool(store.dwctl("backup", "policy", "list").get("policies")))
+                store_rows.append(compare(name, store, empty))
+                print(f"{name}: {', '.join(store_rows[-1][1:])}", flush=True)
     missed = show_table("Cases", ("case", "reached", "longest hold, ms", "seconds"), case_rows)
     heads = ("store", "PUT", "GET", "rest", "rest, ms a second more", "longest hold afterwards, ms")
     return int(show_table("Processor time, compared with an empty store", heads, store_rows) or missed)

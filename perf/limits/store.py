@@ -79,13 +79,16 @@ class Store:
 
     def back_up_and_restore(self, bucket: str, to_bucket: str, *options: str) -> None:
         """Backs up the whole store, and restores one bucket into a new one."""
+        self.back_up()
+        self.dwctl("restore", "vault", "--bucket", bucket, "--to-bucket", to_bucket, "--yes", *options)
+
+    def back_up(self) -> None:
         if not (vault := self.folder / "vault").exists():
             vault.mkdir()
             recipient = self.dwctl("backup", "keygen", f"{vault}.key")["recipient"]
             self.dwctl("backup", "repo", "add", "vault", str(vault), "--recipient", recipient)
             self.dwctl("backup", "policy", "set", "nightly", "--repo", "vault")
         self.dwctl("backup", "run", "nightly")
-        self.dwctl("restore", "vault", "--bucket", bucket, "--to-bucket", to_bucket, "--yes", *options)
 
     @contextmanager
     def stopped(self) -> Iterator[StoppedCluster]:
@@ -141,7 +144,7 @@ def apply_offline(cluster: StoppedCluster, group: GroupId, commands: Iterable[Co
             machine.checkpoint()
 
 
-def map_parallel(send: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+def map_parallel(send: Callable[[Item], Result], items: Iterable[Item], *, clients: int = CLIENTS) -> list[Result]:
     """Sends a few requests at a time, so that they share commits."""
-    with ThreadPoolExecutor(CLIENTS) as pool:
+    with ThreadPoolExecutor(clients) as pool:
         return list(pool.map(send, items))

@@ -150,7 +150,7 @@ def largest_merge(store: Store) -> str:
     with store.stopped() as cluster:
         asyncio.run(Seeder(cluster, "merged").seed({1: range(count)}))
     store.dwctl("shard", "split", "1", "--at", "merged/1/8", "--yes")
-    first = str(store.dwctl("shard", "list")["shards"][0]["id"])
+    first = str(store.dwctl("shard", "list")["shards"][0]["group"])
     if not store.quick:
         expect_refusal(lambda: store.dwctl("shard", "merge", first, "--yes"), "100,001", "--force")
     store.s3.delete_object(Bucket="merged", Key="model/1")
@@ -197,8 +197,7 @@ def most_strong_buckets(store: Store) -> str:
                 return bool(store.s3.put_object(Bucket=bucket, Key="key", Body=bucket))
             return False
 
-        for bucket in buckets:
-            make_strong(bucket)
+        map_parallel(make_strong, buckets, clients=20)
         for bucket in buckets:
             until(f"{bucket} accepts writes", partial(try_put, bucket))
             expect("the content", other.s3.get_object(Bucket=bucket, Key="key")["Body"].read(), bucket.encode())

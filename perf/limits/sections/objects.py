@@ -268,7 +268,7 @@ def most_buckets(store: Store) -> str:
     return f"{count:,}, with as many users"
 
 
-@section.case(store="versions")
+@section.case("Versions of one key", store="versions")
 def most_versions(store: Store) -> str:
     count = store.scale(200_000, 10_000)
     store.s3.create_bucket(Bucket="versions")
