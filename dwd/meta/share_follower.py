@@ -118,7 +118,7 @@ class ShareFollower:
         page = await self._meta.read_group(self._group, ListShares(after=self._scan_after), deadline=deadline)
         shares = {share.bucket: share for share in page.shares}
         names, last_name = self._list_held_buckets(self._scan_after)
-        until = min(filter(None, (last_name, page.more and page.shares[-1].bucket)), default=None)
+        until = min(filter(None, (last_name, page.shares[-1].bucket if page.more else "")), default=None)
         async for name in iter_with_pauses(sorted({*shares, *names})):
             if until is None or name <= until:
                 see(name, shares.get(name))
