@@ -11,7 +11,7 @@ from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.placement.core.choice import choose_profile
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
-from dwd.blocks.placement.goals import GOAL, policy_of
+from dwd.blocks.placement.goals import GOAL, group_buckets_by_policy
 from dwd.blocks.placement.policies import device_domains
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.view import ControlView
@@ -29,7 +29,7 @@ def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[
     if layout is None:
         return ()
     topology = view.topology()
-    policies = {policy_of(row, topology) for row in view.buckets()}
+    policies = set(group_buckets_by_policy(view))
     policies.add(Policy(profile=DEFAULT_PROFILE.effective_value(topology), goal=GOAL.effective_value(topology)))
     domains, tier = device_domains(devices or layout.devices), TIER.effective_value(topology)
     return tuple(sorted({choose_profile(policy, domains, tier).profile.fragments for policy in policies}))

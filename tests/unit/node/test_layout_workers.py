@@ -44,8 +44,8 @@ class Control:
     def topology(self) -> Topology:
         return self.known
 
-    def buckets(self) -> tuple[Any, ...]:
-        return ()
+    def buckets_by_policy(self) -> dict[Any, Any]:
+        return {}
 
     def leads(self, group: GroupId) -> bool:
         return self.leading and group == CONTROL_GROUP

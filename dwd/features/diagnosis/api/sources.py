@@ -10,6 +10,9 @@ import ipaddress
 import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
+from operator import attrgetter
+from weakref import WeakKeyDictionary
 
 from dwd.api.admin import profiles
 from dwd.api.admin.context import PEER_SECONDS
@@ -19,8 +22,9 @@ from dwd.api.admin.rpc.workers import list_workers
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import DAY_MS, join_first_few, natural_sort_key
+from dwd.base.work import collect
 from dwd.blocks.placement.core.choice import choose_profile
-from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.goals import group_buckets_by_policy, iter_pages_with_goal
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
 from dwd.cluster.survival.core.verdict import Outcome
@@ -44,10 +48,12 @@ from dwd.features.diagnosis.core.machine import Machine
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.layouts import has_room_for_layout
 from dwd.meta.core.control.rows import NodeRow, Standing
+from dwd.meta.view import BUCKETS_A_TURN, ControlView
 from dwd.objects.access.facts import list_absent_keys
-from dwd.objects.iam.stored_policies import read_stored_policies
+from dwd.objects.iam.policy_index import PolicyIndex
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.runtime.concurrency import fan_out, for_each_concurrent
+from dwd.runtime.turns import run_in_steps
 from dwd.runtime.workers import WorkerState
 
 Addition = Callable[[Facts], Facts]
@@ -242,12 +248,13 @@ async def control(context: FeatureContext) -> Addition:
     view = context.meta.view
     domains, tier, topology = profiles.get_failure_domains(context), profiles.tier(context), view.topology()
     buckets: list[Bucket] = []
-    for page in view.bucket_pages():
-        for row in page:
-            chosen = choose_profile(policy_of(row, topology), domains, tier)
-            survives, name = chosen.survives.devices, chosen.profile.name
-            buckets.append(Bucket(name=row.name, profile=name, survives_devices=survives, shortfall=chosen.shortfall))
-        await asyncio.sleep(0)
+    for policy, names in group_buckets_by_policy(view).items():
+        chosen = choose_profile(policy, domains, tier)
+        describe = partial(
+            Bucket, profile=chosen.profile.name, survives_devices=chosen.survives.devices, shortfall=chosen.shortfall
+        )
+        buckets += await run_in_steps(collect((describe(name=name) for name in names), 10 * BUCKETS_A_TURN))
+    buckets.sort(key=attrgetter("name"))
     jobs = tuple(
         Job(
             id=job_name(row.job),
@@ -274,7 +281,7 @@ async def control(context: FeatureContext) -> Addition:
 
 async def read_goal_facts(context: FeatureContext) -> Addition:
     missed: list[MissedGoal] = []
-    for page in context.meta.view.bucket_pages():
+    async for page in iter_pages_with_goal(context.meta.view):
         missed += [
             MissedGoal(
                 bucket=aim.bucket,
@@ -285,13 +292,16 @@ async def read_goal_facts(context: FeatureContext) -> Addition:
             for aim, verdict in await context.survival.assessor.check_goals(page)
             if verdict.state is not GoalState.KEPT
         ]
-        await asyncio.sleep(0)
     return lambda facts: replace(facts, missed_goals=tuple(missed))
 
 
+_absent_keys = WeakKeyDictionary[ControlView, PolicyIndex[list[str]]]()
+
+
 async def read_policy_facts(context: FeatureContext) -> Addition:
-    stored = read_stored_policies(context.meta.view)
-    absent = {(kind, name): keys async for kind, name, policy in stored if (keys := list_absent_keys(policy.keys))}
+    view = context.meta.view
+    index = _absent_keys.setdefault(view, PolicyIndex(lambda policy: list_absent_keys(policy.keys)))
+    absent = {(kind, name): keys for kind, name, keys in await index.read(view)}
     return lambda facts: replace(facts, absent_keys=absent)
 
 
