@@ -69,9 +69,11 @@ class GrpcWire:
     def __init__(self, server: RpcServer, channels: Channels, mode: BulkMode, bulk: listener.BulkListener) -> None:
         self.server, self.channels, self.bulk = server, channels, bulk
         self.dialer = dialer.BulkDialer(channels, mode)
+        self.streams: list[Opened[Any]] = []
 
     def open(self) -> Opened[Any]:
-        return self.dialer.open(THERE, lane=LANE, otherwise=METHOD)
+        self.streams.append(self.dialer.open(THERE, lane=LANE, otherwise=METHOD))
+        return self.streams[-1]
 
 
 @asynccontextmanager
@@ -97,12 +99,15 @@ async def grpc_wire(
     server.add_generic("test.Exchange", methods)
     everyone.known[THERE] = f"127.0.0.1:{await server.start()}"
     channels = Channels(credential_of(authority, HERE), everyone)
+    wire = GrpcWire(server, channels, mode, bulk)
     try:
         with pytest.MonkeyPatch.context() as patch:  # a busy machine is no firewall
             patch.setattr(dialer, "CONNECT_SECONDS", connect_seconds)
             patch.setattr(listener, "TICKET_SECONDS", SECONDS)
-            yield GrpcWire(server, channels, mode, bulk)
+            yield wire
     finally:
+        for stream in wire.streams:  # an open one would count in the next test's metrics
+            stream.cut()
         await channels.close()
         await server.stop(0)
         await bulk.close()
