@@ -12,17 +12,22 @@ if TYPE_CHECKING:
 BUCKETS_PER_PAGE = 1_000
 
 
-def iter_buckets(
-    client: AdminClient, *, name: str = "", owner: str = "", without_usage: bool = False
-) -> Iterator[admin_pb2.Bucket]:
-    """Yields the buckets by name, or only those with this name or owner. dwd 1.4 sends all buckets at once."""
-    after = ""
+def iter_buckets(client: AdminClient, *, without_usage: bool = False) -> Iterator[admin_pb2.Bucket]:
+    """Yields the buckets by name. dwd 1.4 does not say whether a page is the last, so the rest is then asked for."""
+    after, limit = "", BUCKETS_PER_PAGE
     while True:
-        request = client.pb.ListBucketsRequest(
-            after=after, page_size=BUCKETS_PER_PAGE, name=name, owner=owner, without_usage=without_usage
-        )
+        request = client.pb.ListBucketsRequest(after=after, limit=limit, without_usage=without_usage)
         page = client.ask(client.stub.ListBuckets, request)
-        yield from (bucket for bucket in page.buckets if name in {"", bucket.name} and owner in {"", bucket.owner})
-        if page.next_after <= after:
+        buckets = [bucket for bucket in page.buckets if bucket.name > after]
+        yield from buckets
+        if not limit:
             return
-        after = page.next_after
+        limit = BUCKETS_PER_PAGE if page.next_after > after else 0
+        after = max((after, page.next_after, *(bucket.name for bucket in buckets)))
+
+
+def find_bucket(client: AdminClient, name: str) -> admin_pb2.Bucket | None:
+    """Returns the bucket with its usage, by listing one bucket from just before its name."""
+    before = f"{name[:-1]}{chr(ord(name[-1]) - 1)}~" if name[-1:] > " " and name.isascii() else ""
+    page = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest(after=before, limit=1))
+    return next((bucket for bucket in page.buckets if bucket.name == name), None)

@@ -127,7 +127,7 @@ class ShareFollower:
     def _list_held_buckets(self, after: str) -> tuple[list[str], str]:
         """Returns a page of the buckets that the shard may hold, and the name after which more may follow."""
         first = self._bounds.start.partition(b"\0")[0].decode()
-        rows = next(self._meta.view.bucket_pages(after=max(after, first[:-1])))
+        rows = next(self._meta.view.iter_bucket_pages(after=max(after, first[:-1])))
         names = [row.name for row in rows if self.holds(row.name)]
         return names, rows[-1].name if rows and rows[-1].name.encode() < self._bounds.end else ""
 

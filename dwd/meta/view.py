@@ -279,12 +279,16 @@ class ControlView:
 
     async def iter_buckets(self, owner: str = "", *, after: str = "") -> AsyncIterator[BucketRow]:
         """Yields the buckets in name order, and lets the event loop run other tasks after every few."""
-        for page in self.bucket_pages(owner, after=after, limit=BUCKETS_A_TURN):
+        for page in self.iter_bucket_pages(owner, after=after, limit=BUCKETS_A_TURN):
             for row in page:
                 yield row
             await asyncio.sleep(0)
 
-    def bucket_pages(
+    def bucket_pages(self, owner: str = "") -> Iterator[tuple[BucketRow, ...]]:
+        """Yields all buckets, or those of one owner, in the largest pages."""
+        return self.iter_bucket_pages(owner)
+
+    def iter_bucket_pages(
         self, owner: str = "", *, after: str = "", limit: int = read.PAGE_MAX
     ) -> Iterator[tuple[BucketRow, ...]]:
         """Yields the buckets in pages, so that the caller can yield to the event loop between them."""

@@ -207,7 +207,9 @@ class Objects(Uploads, Protocol):
         """Raises PermissionDenied unless the caller may write every key with the prefix."""
         ...
 
-    async def buckets(
+    async def buckets(self, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]: ...
+
+    async def list_bucket_page(
         self, caller: Caller, *, deadline: float, after: str = "", prefix: str = "", limit: int = 0
     ) -> tuple[BucketInfo, ...]: ...
 

@@ -95,7 +95,7 @@ class ObjectService:
         self.set_bucket_at_rest = bind(buckets.set_bucket_at_rest)
         self.delete_bucket = bind(buckets.delete_bucket)
         self.bucket, self.require_writable = bind(buckets.bucket), bind(buckets.require_writable)
-        self.buckets = bind(bucket_listing.list_visible_buckets)
+        self.buckets = self.list_bucket_page = bind(bucket_listing.list_visible_buckets)
         self.set_versioning = bind(documents.set_versioning)
         self.document = bind(documents.get_document)
         self.known_document = bind(documents.cached_document)

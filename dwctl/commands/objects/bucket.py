@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from dwctl.buckets import iter_buckets
+from dwctl.buckets import find_bucket, iter_buckets
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.commands.cluster import bucket_survive
@@ -103,8 +103,7 @@ def list_(client: Client, sink: Output) -> None:
 @app.command(epilog="Example: dwctl bucket show photos")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a bucket's usage, and how and why its data is stored that way."""
-    buckets = iter_buckets(client, name=name)
-    bucket = next((b for b in buckets if b.name == name), None)
+    bucket = find_bucket(client, name)
     if bucket is None:
         raise NotFound("objects.no_such_bucket", f"bucket {name} not found", hint="see `dwctl bucket list`")
     request = client.profiles_pb.ExplainProfileRequest(what=name, is_bucket=True)

@@ -179,7 +179,7 @@ async def delete_user(context: AdminContext, name: str) -> None:
     """Deletes a user who owns no buckets. Raises NotFound or Conflict meta.user_owns_buckets."""
     require_ordinary(Entity.USER, name)
     await context.meta.refresh_view(deadline=context.deadline())
-    if not next(context.meta.view.bucket_pages(name, limit=1)):
+    if not next(context.meta.view.iter_bucket_pages(name, limit=1)):
         await name_reuse.prepare_deletion(context, name)
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
             await DeletedKeys(context).add(key, revoke=True)

@@ -119,7 +119,7 @@ class ControlReader:
     def iter_bucket_rows(self, outdated: Outdated) -> Iterator[tuple[str, BucketRow | None]]:
         view = self._dr.meta.view
         if outdated.is_everything:
-            return ((row.name, row) for page in view.bucket_pages(limit=BUCKETS_A_TURN) for row in page)
+            return ((row.name, row) for page in view.iter_bucket_pages(limit=BUCKETS_A_TURN) for row in page)
         return ((name, view.bucket(name)) for name in sorted(outdated.buckets))
 
     def iter_users(self, outdated: Outdated, owners: Iterable[str] = ()) -> Iterator[tuple[str, SavedUser | None]]:

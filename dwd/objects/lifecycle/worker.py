@@ -54,6 +54,8 @@ NOTED_SECONDS = 10.0
 """The interval at which the scan cursor is saved. It bounds the work that is repeated after a leader fails."""
 PAGES = 16
 """Pages scanned in one call of `work`, each from a different bucket or shard."""
+BUCKETS_A_PIECE = 50
+"""The most changed buckets whose scans one call of `work` starts."""
 SCANS_MAX = 256
 """While this many scans are unfinished, the round through all buckets starts no more."""
 RETRY_SECONDS = 60.0
@@ -173,7 +175,7 @@ class LifecycleWorker:
 
     def _start_scans(self, names: tuple[str, ...]) -> None:
         """Adds scans for the next few buckets. Those of changed buckets get the next turn."""
-        for bucket in self._rounds.take_asked(PAGES):
+        for bucket in self._rounds.take_asked(BUCKETS_A_PIECE):
             for group in self._list_led_shards(bucket) if has_member(names, bucket) else ():
                 if (group, bucket) not in self._scans:
                     self._scans[group, bucket] = None

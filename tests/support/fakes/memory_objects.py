@@ -217,7 +217,10 @@ class MemoryObjects:
             raise Conflict("meta.document_changed", "the document changed meanwhile")
         documents[kind] = document
 
-    async def buckets(
+    async def buckets(self, caller: Caller, *, deadline: float) -> tuple[BucketInfo, ...]:
+        return await self.list_bucket_page(caller, deadline=deadline)
+
+    async def list_bucket_page(
         self, caller: Caller, *, deadline: float, after: str = "", prefix: str = "", limit: int = 0
     ) -> tuple[BucketInfo, ...]:
         named = (one.info for name, one in sorted(self._buckets.items()) if name > after and name.startswith(prefix))

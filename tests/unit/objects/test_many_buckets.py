@@ -40,7 +40,7 @@ async def grant(node, bucket, user, **more):
 
 
 async def list_names(node, caller, **page):
-    return [bucket.name for bucket in await node.service.buckets(caller, deadline=soon(), **page)]
+    return [bucket.name for bucket in await node.service.list_bucket_page(caller, deadline=soon(), **page)]
 
 
 def with_policy(**resource):
@@ -125,7 +125,7 @@ async def test_policy_index_parses_only_policies_that_changed_or_have_conditions
     assert [call.args[1] for call in parse.mock_calls] == ["red-0", "red-1", "red-0"]
 
 
-async def test_admin_api_lists_buckets_by_page_owner_and_name_within_the_operators_scope(node):
+async def test_admin_api_lists_buckets_by_page_within_the_operators_scope(node):
     servicer = AdminServicer.__new__(AdminServicer)
     servicer._context = Mock(meta=node.meta)
 
@@ -134,18 +134,16 @@ async def test_admin_api_lists_buckets_by_page_owner_and_name_within_the_operato
         return [row.name for row in rows], more
 
     assert await ask() == (NAMES, False)
-    assert await ask(page_size=5) == (NAMES[:5], True)
-    assert await ask(page_size=5, after=NAMES[6]) == (NAMES[7:], False)
-    assert await ask(["red-*"], page_size=3) == (NAMES[8:11], True)
-    assert await ask(owner="ann") == await ask(name="green-1") == (["green-1"], False)
-    assert await ask(["red-*"], name="green-1") == await ask(name="absent") == ([], False)
+    assert await ask(limit=5) == (NAMES[:5], True)
+    assert await ask(limit=5, after=NAMES[6]) == (NAMES[7:], False)
+    assert await ask(["red-*"], limit=3) == (NAMES[8:11], True)
 
 
-def test_dwctl_follows_the_pages_and_filters_for_a_node_that_does_not():
+def test_dwctl_follows_the_pages_and_asks_for_the_rest_after_the_last():
     def reply(names, next_after=""):
         return admin_pb2.ListBucketsReply(buckets=[{"name": name} for name in names], next_after=next_after)
 
-    client = Mock(pb=admin_pb2, ask=Mock(side_effect=[reply("ab", "b"), reply("c"), reply("abc")]))
-    assert [bucket.name for bucket in iter_buckets(client)] == list("abc")
-    assert client.ask.call_args.args[1].after == "b"
-    assert [bucket.name for bucket in iter_buckets(client, name="b")] == ["b"]
+    client = Mock(pb=admin_pb2, ask=Mock(side_effect=[reply("ab", "b"), reply("c"), reply("d")]))
+    assert [bucket.name for bucket in iter_buckets(client)] == list("abcd")
+    asked = [(call.args[1].after, call.args[1].limit) for call in client.ask.mock_calls]
+    assert asked == [("", 1_000), ("b", 1_000), ("c", 0)]

@@ -89,7 +89,7 @@ async def list_user_grants(
         tokens=[token.token for token in tokens],
         owned_buckets=[row.name for row in view.buckets(account.user.name)],
     )
-    for row in (row for rows in view.bucket_pages(after=request.after) for row in rows):
+    for row in (row for rows in view.iter_bucket_pages(after=request.after) for row in rows):
         rules = await review.rules.load_rules(row)
         public = await review.find_grants(ANONYMOUS, row.name, rules)
         page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)

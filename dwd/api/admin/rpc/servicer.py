@@ -124,7 +124,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         visible = {bucket.name: bucket for bucket in await run_in_steps(collect(described, BUCKETS_A_TURN))}
         if not request.without_usage:
             await self._add_usage(visible, deadline)
-        next_after = rows[-1].name if more and request.page_size else ""
+        next_after = rows[-1].name if more else ""
         return pb.ListBucketsReply(buckets=visible.values(), next_after=next_after)
 
     async def GetBucket(self, request: pb.GetBucketRequest, context: Context) -> pb.Bucket:
@@ -149,14 +149,10 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         self, request: pb.ListBucketsRequest, deadline: float, scope: Sequence[str]
     ) -> tuple[list[BucketRow], bool]:
         """Returns the requested buckets within the operator's scope, and whether more may follow."""
-        meta, limit = self._context.meta, min(request.page_size or request.limit, LIST_PAGE_MAX)
-        if request.name:
-            row = (await meta.read(GetBucket(name=request.name), deadline=deadline)).bucket
-            is_wanted = row and row.name > request.after and request.owner in {"", row.owner}
-            return [row] if row and is_wanted and is_bucket_in_scope(scope, row.name) else [], False
+        meta, limit = self._context.meta, min(request.limit, LIST_PAGE_MAX)
         after, more, rows = request.after, True, list[BucketRow]()
         while more and not 0 < limit <= len(rows):
-            query = ListBuckets(owner=request.owner, after=after, limit=limit if limit and not scope else LIST_PAGE_MAX)
+            query = ListBuckets(after=after, limit=limit if limit and not scope else LIST_PAGE_MAX)
             page = await meta.read(query, deadline=deadline)
             rows += (row for row in page.buckets if is_bucket_in_scope(scope, row.name))
             after, more = page.buckets[-1].name if page.buckets else after, page.more

@@ -60,7 +60,7 @@ async def _load(view: UserView) -> Content:
     listing = decide_cluster_access(build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, ""))
     may_list = listing.reason is not Reason.IDENTITY_DENIES
     if caller.rights and caller.rights.as_minio and not listing.allowed:  # S3 refuses to return an empty list
-        may_list = bool(await node.objects.buckets(caller, deadline=node.deadline(), limit=1))
+        may_list = bool(await node.objects.list_bucket_page(caller, deadline=node.deadline(), limit=1))
     if may_list:
         reply = await view.s3.send("", Request(method="GET"))
         folders = {name: [] for name in await run_in_steps(read_bucket_names(bytes(reply.body)))} | folders

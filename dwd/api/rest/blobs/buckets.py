@@ -95,7 +95,9 @@ async def handle_list(exchange: Exchange) -> Reply:
     after, more, visible = query.after, True, list[BucketInfo]()
     while more and len(visible) <= query.limit:
         limit = query.limit + 1 if after == query.after else max(query.limit + 1, PAGE)
-        found = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline(), after=after, limit=limit)
+        found = await exchange.objects.list_bucket_page(
+            exchange.caller, deadline=exchange.deadline(), after=after, limit=limit
+        )
         visible += (info for info in found if covers_bucket(exchange.bearer.scopes, info.name))
         after, more = found[-1].name if found else after, len(found) == limit
     page = visible[: query.limit]

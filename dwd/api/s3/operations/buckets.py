@@ -36,7 +36,7 @@ CreateBucket, which then applies the missing options.
 async def handle_list(exchange: Exchange) -> Reply:
     """Handles ListBuckets (GET /)."""
     query = read_buckets_query(exchange.head.query, exchange.options.region)
-    list_buckets = partial(exchange.objects.buckets, exchange.caller, deadline=exchange.deadline())
+    list_buckets = partial(exchange.objects.list_bucket_page, exchange.caller, deadline=exchange.deadline())
     buckets = await list_buckets(after=query.after, prefix=query.prefix, limit=query.limit + 1)
     if not buckets and (rights := exchange.caller.rights) and rights.as_minio and not await list_buckets(limit=1):
         request = build_access_request(exchange.caller, Action.LIST_ALL_MY_BUCKETS, "")

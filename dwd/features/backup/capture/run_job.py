@@ -332,7 +332,6 @@ class RunKind:
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor, self._peers)
         cursor, control = await builder.build()
-        digest = await asyncio.to_thread(control_digest, control)
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_source_current(dr, policy, cursor.source):
@@ -382,7 +381,7 @@ class RunKind:
                 last=run,
                 archive=manifest.hold if policy.continuous else 0,
                 loss=loss,
-                control=digest,
+                control=await asyncio.to_thread(control_digest, control),
                 control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
             )
             await self._cursors.put(name, track, fence=job.fence)

@@ -2135,34 +2135,22 @@ class ListBucketsRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     WITHOUT_USAGE_FIELD_NUMBER: _builtins.int
-    PAGE_SIZE_FIELD_NUMBER: _builtins.int
-    OWNER_FIELD_NUMBER: _builtins.int
-    NAME_FIELD_NUMBER: _builtins.int
     after: _builtins.str
     """Lists only buckets whose names sort after this name."""
     limit: _builtins.int
     """The maximum number of buckets to return, at most 1,000. 0 means all."""
     without_usage: _builtins.bool
     """If true, omits bucket usage and does not query the shards."""
-    page_size: _builtins.int
-    """Like `limit`, but the reply has `next_after`. Releases before 1.5 ignore it."""
-    owner: _builtins.str
-    """Lists only this user's buckets. Releases before 1.5 ignore it."""
-    name: _builtins.str
-    """Lists only this bucket. Releases before 1.5 ignore it."""
     def __init__(
         self,
         *,
         after: _builtins.str = ...,
         limit: _builtins.int = ...,
         without_usage: _builtins.bool = ...,
-        page_size: _builtins.int = ...,
-        owner: _builtins.str = ...,
-        name: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "limit", b"limit", "name", b"name", "owner", b"owner", "page_size", b"page_size", "without_usage", b"without_usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "limit", b"limit", "without_usage", b"without_usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2175,7 +2163,7 @@ class ListBucketsReply(_message.Message):
     BUCKETS_FIELD_NUMBER: _builtins.int
     NEXT_AFTER_FIELD_NUMBER: _builtins.int
     next_after: _builtins.str
-    """With `page_size`: the `after` of the next page, or empty on the last page."""
+    """The `after` of the next page. Empty on the last page, and before release 1.5."""
     @_builtins.property
     def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Bucket]: ...
     def __init__(

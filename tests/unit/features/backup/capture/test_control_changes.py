@@ -22,8 +22,8 @@ from dwd.meta.core.control.iam.entities import Entity, IamAttribute, IamEdit, Ve
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Part
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
+from tests.support.fakes.dr_node import backup_kinds, dr_node
 from tests.support.fakes.meta_nodes import soon
-from tests.unit.features.backup.capture.test_backups import scene  # noqa: F401
 
 HIPAA = ENABLED[Framework.HIPAA]
 
@@ -54,9 +54,10 @@ def edit(kind, name, verb, **attributes):
 
 
 @pytest.fixture
-def dr(scene, monkeypatch):  # noqa: F811
+async def dr(tmp_path, monkeypatch):
     monkeypatch.setattr(control_drift, "REREAD_MAX", 0)
-    return scene.parts
+    async with dr_node(tmp_path, backup_kinds) as node:
+        yield node.parts
 
 
 async def test_every_kind_of_change_is_followed_and_counts_as_unsaved(dr):
