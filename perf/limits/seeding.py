@@ -1,19 +1,21 @@
-"""Adds many buckets, users or versions to a stopped store, as copies of one that was made through S3."""
+"""Adds many buckets, users, versions or parts to a stopped store, as copies of one that was made through S3."""
 
 from __future__ import annotations
 
 import itertools
+import secrets
 import sys
 from collections.abc import Iterator, Sequence
 from typing import Any
 from unittest.mock import patch
 
 from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.versions import CURRENT
 from dwd.meta.core.apply import Command
 from dwd.meta.core.control.commands import CreateAccessKey, CreateBucket, CreateUser, SetBucketDocument
 from dwd.meta.core.control.queries import GetBucket, GetBucketDocuments
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.commands import PutObject, SharePart
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.store.database import SqliteTx
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
@@ -74,6 +76,33 @@ def add_versions(cluster: StoppedCluster, bucket: str, key: str, count: int) -> 
         inline=answer.inline,
     )
     apply_offline(cluster, FIRST_SHARD, itertools.repeat(put, count))
+
+
+def add_shared_parts(cluster: StoppedCluster, bucket: str, source: str, key: str, upload: str, count: int) -> str:
+    """Adds parts to an upload, each of which shares all blocks of the object `source`. Returns their ETag."""
+    row = _read_bucket(cluster, bucket)
+    with cluster.open_replica(FIRST_SHARD, cluster.list_replicas(FIRST_SHARD)[0]) as (_, reader):
+        answer = reader.answer(GetObject(bucket=bucket, key=source), index_min=0)
+    model = answer.object or sys.exit(f"{bucket}/{source} does not exist")
+    parts = (
+        SharePart(
+            bucket=bucket,
+            key=key,
+            bucket_epoch=row.epoch,
+            upload=upload,
+            number=number,
+            size=model.size,
+            etag=model.etag,
+            staged=secrets.randbits(62),
+            source_key=source,
+            source_version=CURRENT,
+            source_seen=model.changed,
+            offset=0,
+        )
+        for number in range(1, count + 1)
+    )
+    apply_offline(cluster, FIRST_SHARD, parts)
+    return model.etag
 
 
 def _read_bucket(cluster: StoppedCluster, name: str) -> BucketRow:

@@ -17,7 +17,7 @@ from dwd.base.units import GIB, MIB, TIB
 from perf.harness.counting.sitecustomize import SMALL_PARTS
 from perf.limits.cases import Refused, Section, expect, expect_refusal
 from perf.limits.regions import add_region, await_replication
-from perf.limits.seeding import add_customers, add_versions
+from perf.limits.seeding import add_customers, add_shared_parts, add_versions
 from perf.limits.store import READ_SECONDS, Store, map_parallel
 
 section = Section("Objects and buckets")
@@ -76,15 +76,11 @@ def largest_put(store: Store) -> str:
 
 @section.case("Object", store="large")
 def largest_object(store: Store) -> str:
-    """Every part is a copy of one object, whose blocks it shares."""
+    """Every part is a copy of one object, whose blocks it shares. UploadPartCopy would read each for its ETag."""
     part_bytes, count = store.scale(GIB, 16 * MIB), store.scale(5 * TIB // GIB, 64)
     store.s3.create_bucket(Bucket="largest")
     put_noise(store, "largest", "source", part_bytes)
     upload = begin_upload(store.s3, "largest", "key")
-
-    def copy_part(number: int) -> dict[str, Any]:
-        copied = store.s3.upload_part_copy(CopySource="largest/source", PartNumber=number, **upload)
-        return {"PartNumber": number, "ETag": copied["CopyPartResult"]["ETag"]}
 
     def complete(parts: list[dict[str, Any]]) -> None:
         store.s3.complete_multipart_upload(MultipartUpload={"Parts": parts}, **upload)
@@ -94,7 +90,9 @@ def largest_object(store: Store) -> str:
         head = request(head=request.Head(bucket="largest", key="past", size=5 * TIB + 1))
         store.admin.change(store.admin.stub.PutObject, iter([head]))
 
-    parts = map_parallel(copy_part, range(1, count + 2))
+    with store.stopped() as cluster:
+        etag = add_shared_parts(cluster, "largest", "source", "key", upload["UploadId"], count + 1)
+    parts = [{"PartNumber": number, "ETag": etag} for number in range(1, count + 2)]
     if not store.quick:
         expect_refusal(lambda: complete(parts), "EntityTooLarge")
     complete(parts[:-1])
