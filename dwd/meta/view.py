@@ -407,9 +407,14 @@ class ControlView:
         """Returns the names of the IAM entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.list_names, kind=kind, attribute=attribute))
 
-    def list_iam_holders(self, *prefixes: str, only: Entity | None = None) -> list[tuple[Entity, str]]:
+    def list_users_with_attribute(self, *prefixes: str) -> list[str]:
+        """Returns the users that have an IAM attribute with one of these prefixes, without caching."""
+        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix, only=Entity.USER)) for prefix in prefixes)
+        return sorted({name for users in lists for _, name in users})
+
+    def list_iam_holders(self, *prefixes: str) -> list[tuple[Entity, str]]:
         """Returns the IAM entities that have an attribute with one of these prefixes, without caching."""
-        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix, only=only)) for prefix in prefixes)
+        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix)) for prefix in prefixes)
         return sorted({entity for entities in lists for entity in entities})
 
     def list_iam_page(self, kind: Entity, start: str, limit: int, path_prefix: str = "/") -> list[str]:

@@ -48,8 +48,8 @@ class _State:
 
 async def _gather_rights(context: FeatureContext) -> list[ImplicitRight]:
     view = context.meta.view
-    holders = view.list_iam_holders(Entity.POLICY.reference(""), Entity.GROUP.reference(""), INLINE, only=Entity.USER)
-    users = [name for _, name in holders if not is_ldap_user(name)]
+    holders = view.list_users_with_attribute(Entity.POLICY.reference(""), Entity.GROUP.reference(""), INLINE)
+    users = [name for name in holders if not is_ldap_user(name)]
     return [right async for right in find_implicit_rights(view, users)] if users else []
 
 
