@@ -5,6 +5,9 @@ either journal cannot tell what has changed, or the regions have changed, the fo
 
 Invariant: after `poll`, once `is_current` holds, the reader has seen every bucket as it was at the start of `poll` or
 later. A call that fails or is canceled loses nothing.
+
+Hazard: a scan does not show a bucket that has left both the shard and the control group. A reader that has noted such
+a bucket must `repeat` it.
 """
 
 from __future__ import annotations

@@ -141,6 +141,8 @@ async def _read_shard_lag(meta: MetaClient, group: GroupId, deadline: float) -> 
                     meta.backlogs.forget(group, name, feed.region)
 
         await follower.poll(deadline=deadline)
+        if follower.is_scanning:  # a scan does not show the buckets that are gone
+            follower.repeat(name for name in shard.lagging if not meta.view.has_bucket(name))
         while not follower.is_current:
             await follower.continue_scan(see, deadline=deadline)
             await follower.show_changed(see, deadline=deadline)

@@ -16,6 +16,7 @@ from dwd.base.units import DAY_MS
 from dwd.meta import share_follower
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.replication import read as shard_read
 from dwd.meta.store import share_journal
 from dwd.objects.bodies import GivenBody
@@ -211,3 +212,24 @@ async def test_step_of_the_comparison_reads_only_its_own_buckets(world: World, m
     diffs, resume_at = await eu.parts.anti_entropy.compare(eu.region, us.region, Bookmark("photos"), mend=False)
     assert ([diff.bucket for diff in diffs], resume_at) == (["photos", "photos-2"], Bookmark("videos"))
     assert names <= {"photos", "photos-2"}
+
+
+async def test_bucket_deleted_during_a_gap_in_the_journals_no_longer_counts_as_lag(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu = world.sites[0]
+    for name in ("geo.send", "geo.lag", "geo.rollback"):
+        await eu.workers.remove(name)
+    await eu.objects.create_bucket(USER, "brief", deadline=soon())
+    await put(eu, "brief")
+    assert await list_lagging(eu) == [("brief", 1)]
+    assert await read_high_watermark(eu.meta, deadline=soon()) == 0
+
+    monkeypatch.setattr(share_journal, "BUCKETS_MAX", 0)
+    await eu.objects.delete(USER, "brief", "k", deadline=soon())
+    await eu.objects.delete_bucket(USER, "brief", deadline=soon())
+    await until(lambda: eu.meta.view.bucket("brief") is None)
+    eu.meta.view._on_commit(frozenset(Part))  # as after a snapshot
+
+    assert await list_lagging(eu) == []
+    assert await read_high_watermark(eu.meta, deadline=soon())
