@@ -132,7 +132,11 @@ class LifecycleWorker:
             return Progress.IDLE
         await self._meta.freshness.ensure()
         self._plan_visits()
-        self._start_scans(self._meta.view.buckets_with_document(LIFECYCLE))
+        try:
+            self._start_scans(self._meta.view.buckets_with_document(LIFECYCLE))
+        except DwError:
+            self._rounds.start_round()  # the buckets that were already handed out would be lost
+            raise
         errors = list[DwError]()
         for group, bucket in list(islice(self._scans, PAGES)):
             try:

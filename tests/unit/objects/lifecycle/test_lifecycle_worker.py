@@ -450,6 +450,17 @@ async def test_failing_bucket_is_retried_after_the_others_and_does_not_hold_them
     assert await keys(node) == []
 
 
+async def test_bucket_is_scanned_after_a_failure_to_find_its_shards(node: ObjectNode, clock: LaterClock) -> None:
+    await put(node, "k")
+    await rule(node, Rule(id="r", expires=When(days=1)))
+    clock.days, running = 2, LifecycleWorker(meta=node.meta, clock=clock)
+    failing = patch.object(node.meta, "holders", side_effect=Unavailable("meta.no_replica", "cannot be read"))
+    with failing, pytest.raises(Unavailable):
+        await running.work()
+    await finish(running)
+    assert await keys(node) == []
+
+
 def test_round_reaches_every_bucket_when_it_is_restarted_at_every_step() -> None:
     rounds, taken = BucketRounds(), []
     for _ in range(3):
