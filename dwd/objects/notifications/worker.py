@@ -59,8 +59,8 @@ class NotifyWorker:
         self._meta, self._clock, self._tasks, self._poster = meta, clock, tasks, poster
         self._webhook_of, self._region = webhook_of, region
         self._rules: RulesOf = {}
+        """The cached rules of the buckets that have notification rules."""
         self._changes_position: int | None = None
-        """The cached names and rules of the buckets that have notification rules."""
         self._outboxes = Outboxes(meta, clock)
         self._queues: dict[str, list[Queue]] = {}
         """The queues that had events at the last poll, by webhook."""
