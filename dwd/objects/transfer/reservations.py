@@ -7,6 +7,7 @@ so a repository at the top of a bucket can share that bucket with a tier in a fo
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from urllib.parse import urlsplit
@@ -41,6 +42,8 @@ class Reservation:
     """Whether the owner no longer adds data. Some may remain."""
     recognize: Callable[[HttpBucket], Awaitable[bool]] | None = None
     """Returns whether a bucket holds the owner's data. By default, any key under the prefixes proves that."""
+    key_pattern: str = ""
+    """A regular expression that the start of some of the owner's keys matches, and that of ordinary keys does not."""
 
     def holds(self, key: str) -> bool:
         return key.startswith(self.prefixes) or key in self.keys
@@ -77,7 +80,7 @@ async def find_local_files(reservation: Reservation, local: RemoteBucket, remote
     """Returns a few of the owner's files if its remote leads back to this local bucket, and otherwise none.
 
     The bucket may hold a mere copy of them, so the owner's remote is asked for one. If it does not answer, the files
-    count as the owner's.
+    count as the owner's, provided that one is named as the owner names its files.
     """
     if reservation.bucket != local.name:
         return []
@@ -89,7 +92,7 @@ async def find_local_files(reservation: Reservation, local: RemoteBucket, remote
                 theirs = await (await remotes.bucket(reservation.remote, reservation.bucket)).find(ours.key)
                 if _is_same_write(ours, await local.find(ours.key)):  # the owner has not changed it meanwhile
                     return files if _is_same_write(ours, theirs) else []
-    return files
+    return files if any(re.match(reservation.key_pattern, file.key) for page in pages for file in page) else []
 
 
 def _is_same_write(first: RemoteObject, second: RemoteObject | None) -> bool:

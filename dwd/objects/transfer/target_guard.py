@@ -133,7 +133,7 @@ class TargetGuard:
                 spec.outward or self._share_remote_bucket(spec, other.spec)
             )
             if (has_same_source and spec.deletes == other.spec.deletes) or not await self._share_target(
-                spec, other.spec
+                spec, other.spec, may_write=job is not None
             ):
                 continue
             if spec.deletes or other.spec.deletes or spec.versions or other.spec.versions:
@@ -143,21 +143,23 @@ class TargetGuard:
             earlier.append(other)
         return earlier
 
-    async def _share_target(self, first: MirrorSpec, second: MirrorSpec) -> bool:
+    async def _share_target(self, first: MirrorSpec, second: MirrorSpec, *, may_write: bool) -> bool:
         shorter, longer = sorted((first.between.prefix, second.between.prefix))
         if first.outward != second.outward or not longer.startswith(shorter):
             return False
         if not first.outward:
             return first.between.here == second.between.here
         return first.between.there == second.between.there and (
-            self._share_remote_bucket(first, second) or await self._has_same_objects(first, second, longer)
+            self._share_remote_bucket(first, second)
+            or await self._has_same_objects(first, second, longer, may_write=may_write)
         )
 
-    async def _has_same_objects(self, spec: MirrorSpec, other: MirrorSpec, prefix: str) -> bool:
+    async def _has_same_objects(self, spec: MirrorSpec, other: MirrorSpec, prefix: str, *, may_write: bool) -> bool:
         """Returns whether the targets of two outward mirrors list the same writes, and so are one bucket.
 
         An empty target proves nothing. If the other mirror's remote does not answer, its copies are looked for instead.
-        Mirrors of one source can make the same writes to two servers within a second, so they need more proof.
+        Mirrors of one source can make the same writes to two servers within a second, so they need more proof. That
+        takes a write, which a plan leaves to the mirror's first pass.
         """
         target = await self._places.there(spec.between)
         if not (before := await _list_writes(target, prefix)):
@@ -171,7 +173,9 @@ class TargetGuard:
         last_key = max(theirs, default=("",))[0]
         if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
             return False
-        return spec.between.here != other.between.here or await self._shares_uploads(other, target, prefix)
+        return spec.between.here != other.between.here or (
+            may_write and await self._shares_uploads(other, target, prefix)
+        )
 
     async def _shares_uploads(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
         """Returns whether the other mirror's target knows an empty upload that is begun in this one, and aborted."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os.path
+import re
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -26,6 +27,8 @@ TOP_LEVEL = (
     *("manifests/", "packs/", "pages/", "partial/", "reached/", "stubs/", "trees/"),
 )
 """The folders of a repository. Its only other file is RESERVE."""
+_TYPICAL_PATH = "(config/[0-9]{10}$|(packs|trees)/[0-9a-f]{32})"
+"""Tells a repository from users' folders of the same names, such as `archive/` and `config/`."""
 RESOLVE_SECONDS = 3.0
 
 
@@ -34,8 +37,14 @@ def reserve_repo(name: str, location: str) -> Reservation:
     remote, bucket, prefix = parse_location(location)
     root = f"{prefix.strip('/')}/".lstrip("/") if remote else os.path.normpath(location).rstrip("/") + "/"
     prefixes = tuple(root + entry for entry in TOP_LEVEL)
-    owner = f"backup repository {name}"
-    return Reservation(owner=owner, remote=remote, bucket=bucket, prefixes=prefixes, keys=(root + RESERVE,))
+    return Reservation(
+        owner=f"backup repository {name}",
+        remote=remote,
+        bucket=bucket,
+        prefixes=prefixes,
+        keys=(root + RESERVE,),
+        key_pattern=re.escape(root) + _TYPICAL_PATH,
+    )
 
 
 async def list_reservations(context: FeatureContext) -> list[Reservation]:

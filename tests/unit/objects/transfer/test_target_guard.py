@@ -12,6 +12,7 @@ import pytest
 from dwd.base.errors import Conflict, Unavailable
 from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
+from dwd.features.backup.catalogue.reservations import reserve_repo
 from dwd.objects.transfer import target_guard
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.progress import SweepProgress
@@ -111,6 +112,18 @@ async def test_inward_mirror_tells_a_repository_in_its_target_from_a_copy_of_it(
     assert await held(sides.near) == {"a": b"1"} | (FILES if is_kept else {})
 
 
+@pytest.mark.parametrize("own_file", [None, "config/0000000001", f"packs/{'5e' * 16}", f"trees/{'5e' * 16}"])
+async def test_outage_of_a_repository_does_not_reserve_ordinary_keys_in_a_bucket_of_the_same_name(sides, own_file):
+    sides.near.name = sides.far.name
+    sides.ours._buckets["src"] = sides.ours._buckets["dst"]
+    await fill(sides.near, dict.fromkeys(filter(None, ("archive/2026.tar", "config/app.yaml", own_file)), b""))
+    remotes = SimpleNamespace(bucket=AsyncMock(side_effect=Unavailable("remote.unreachable", "down")))
+    guard = build_guard(sides, [reserve_repo("vault", "down:src")], remotes)
+    pair = read_spec(ARGUMENTS | {"outward": "no", "here": "src"}).between
+    with pytest.raises(Conflict, match="repository vault") if own_file else nullcontext():
+        assert await guard.protect_import(pair, sides.near, versions=True) is sides.near
+
+
 @pytest.mark.parametrize("earlier_target", ["the same", "the same, but down", "another", "another, and down"])
 async def test_mirror_under_another_address_is_noticed_before_its_copies_are_deleted(monkeypatch, earlier_target):
     sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
@@ -176,6 +189,8 @@ async def test_mirrors_of_one_source_that_list_the_same_writes_need_not_share_a_
         return elsewhere.far if between.remote == "alias" and not is_same else sides.far
 
     sides.there, sides.far.abort_upload = open_remote, AsyncMock(wraps=sides.far.abort_upload)
+    await build_guard(sides, []).check(read_spec(ARGUMENTS))
+    sides.far.abort_upload.assert_not_awaited()  # a plan writes nothing
     with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
         await build_guard(sides, []).protect(read_spec(ARGUMENTS), 2, sides.far)
     sides.far.abort_upload.assert_awaited_once()
