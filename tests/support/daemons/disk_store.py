@@ -29,21 +29,33 @@ class DiskStore:
     """`written` has the content of every version. Only root can have `mounts`, which makes the disks distinct."""
 
     def __init__(
-        self, root: Path, stack: ExitStack, *, disks: int, mounts: bool = True, with_processes: bool = False
+        self,
+        root: Path,
+        stack: ExitStack,
+        *,
+        disks: int,
+        mounts: bool = True,
+        with_processes: bool = False,
+        blocks: str = "",
     ) -> None:
-        self.root, self.node, self._stack = root, Node(root), stack
-        self.disks = [root / f"disk{number}" for number in range(disks)]
+        self.root, self.node, self._stack, self._mounts = root, Node(root), stack, mounts
+        self._settings = QUICK_LAYOUTS + blocks + (PROCESSES if with_processes else "")
+        self.disks: list[Path] = []
         self.written: dict[Name, bytes] = {}
-        for disk in self.disks:
-            disk.mkdir()
-            if mounts:
-                subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", disk], check=True)
-                stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
-        devices = "".join(f'[[device]]\npath = "{disk}"\n' for disk in self.disks)
-        self.node.configure(QUICK_LAYOUTS + (PROCESSES if with_processes else "") + devices)
+        for _ in range(disks):
+            self.add_disk()
         self.node.init()
         self.start()
         self.s3 = client_at(self.node.s3_settings(), f"http://{self.node.s3}")
+
+    def add_disk(self) -> None:
+        """Configures another disk, which the node uses from its next start."""
+        (disk := self.root / f"disk{len(self.disks)}").mkdir()
+        if self._mounts:
+            subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", disk], check=True)
+            self._stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+        self.disks.append(disk)
+        self.node.configure(self._settings + "".join(f'[[device]]\npath = "{each}"\n' for each in self.disks))
 
     def start(self) -> None:
         self.daemon = self._stack.enter_context(self.node.daemon())
