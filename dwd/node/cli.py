@@ -313,6 +313,7 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
     from dwd.node.config.descriptors import compute_fd_budget, describe_fd_budget
     from dwd.node.config.faults import build_config_error
     from dwd.node.config.load import load_with_faults
+    from dwd.node.data_dir.paths import count_peers, paths_of
     from dwd.node.setup.check import find_config_faults
     from dwd.runtime.clock import SystemClock
     from dwd.runtime.os_files import OsFiles
@@ -335,7 +336,8 @@ def check_config(config: ConfigOption = None, as_json: JsonFlag = False) -> None
             print_line(str(fault))
         about = config or "defaults and DWD_ variables (no file specified)"
         count = "1 error" if len(faults) == 1 else f"{len(faults)} errors"
-        print_line(describe_fd_budget(compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[1])))
+        limit, peers = resource.getrlimit(resource.RLIMIT_NOFILE)[1], count_peers(OsFiles(), paths_of(settings))
+        print_line(describe_fd_budget(compute_fd_budget(settings, limit, peers)))
         print_line(f"{about}: {count}" if faults else f"{about}: the settings are valid")
     if faults:
         raise typer.Exit(Exit.USAGE)

@@ -15,7 +15,7 @@ from dwd.net.pki import identity as identities
 from dwd.net.pki.identity import Identity
 from dwd.node.config.descriptors import compute_fd_budget
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir.paths import DataClaim, lock_data_dir, paths_of
+from dwd.node.data_dir.paths import DataClaim, count_peers, lock_data_dir, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.identity.recoveries import log_recoveries as tell_recoveries
 from dwd.node.membership.removal import require_not_removed
@@ -107,7 +107,9 @@ def load_context(
         data_is_old=starts.is_outdated_copy(paths.data),
         domain=Domain(region=node.region, zone=node.zone, rack=node.rack),
         started=clock.monotonic(),
-        descriptors=compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
+        descriptors=compute_fd_budget(
+            settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0], count_peers(files, paths)
+        ),
         on_fatal=on_fatal,
         ports=ports,
         passes=Passes(clock, PassDirectory(files=files, path=paths.scan_progress_dir)),

@@ -23,6 +23,7 @@ from dwd.node.config.descriptors import compute_fd_budget
 from dwd.node.config.former_names import FormerName
 from dwd.node.config.settings import Settings
 from dwd.node.daemon import Daemon, SetUp
+from dwd.node.data_dir.paths import count_peers, paths_of
 from dwd.node.feature_host import preload_features
 from dwd.node.features import FEATURES
 from dwd.node.interpreter import GC_THRESHOLDS, build_process_options, prepare_process
@@ -30,6 +31,7 @@ from dwd.node.ports import Ports
 from dwd.runtime.allocator import trim_eagerly
 from dwd.runtime.descriptors import DescriptorLimit
 from dwd.runtime.notify import Notifier, create_notifier
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.pinned_package import pin_package
 from dwd.runtime.process_metrics import STARTS
 from dwd.runtime.threads import deprioritize_other_threads, start_thread_pool
@@ -79,7 +81,7 @@ def _exit_if_a_disk_hangs(code: int) -> None:
 
 
 def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
-    budget = compute_fd_budget(settings, limit.soft)
+    budget = compute_fd_budget(settings, limit.soft, count_peers(OsFiles(), paths_of(settings)))
     facts = {"limit": limit.soft, "raised_from": limit.before, "needed": budget.needed, "store": budget.store}
     facts |= {"s3": budget.s3, "grpc": budget.grpc, "admin": budget.admin}
     if budget.is_too_low:

@@ -48,9 +48,14 @@ def choose_grpc_connections(settings: Settings) -> int:
     limits = settings.limits
     if "grpc_connections_max" in limits.model_fields_set:
         return limits.grpc_connections_max
-    children = settings.gateway.workers + (len(settings.devices) if settings.blocks.device_processes else 0)
-    needed = count_needed_connections(PEERS_MAX, PEERS_MAX * children)
+    needed = count_grpc_connections(settings, PEERS_MAX)
     return max(limits.grpc_connections_max, min(needed, resources.memory_bytes() // MEMORY_PER_GRPC_CONNECTION))
+
+
+def count_grpc_connections(settings: Settings, peers: int) -> int:
+    """Returns the limit on gRPC connections that suffices for this many other nodes like this one."""
+    children = settings.gateway.workers + (len(settings.devices) if settings.blocks.device_processes else 0)
+    return count_needed_connections(peers, peers * children)
 
 
 def choose_connections_per_address(connections: int) -> int:

@@ -6,7 +6,7 @@
   these limits shrink by the same factor.
 * A connection limit that is not configured starts from a base value, and grows as far as the remaining descriptors
   allow. Bulk sockets from other nodes come first, and take at most half of those descriptors. gRPC grows once
-  clients have CLIENT_CONNECTIONS_FIRST connections, or all that they want.
+  clients have all that they want. In a large cluster, it grows once they have CLIENT_CONNECTIONS_FIRST connections.
 
 Invariant: connections never use descriptors that storage may need. The exception is a descriptor limit so low that
 connections would get almost none. `FdBudget.is_too_low` is then true.
@@ -22,6 +22,7 @@ from dwd.node.config.client_limits import (
     choose_admin_connections,
     choose_grpc_connections,
     choose_s3_connections,
+    count_grpc_connections,
 )
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
@@ -45,13 +46,13 @@ FILES_OF_PROCESS = 192
 """The descriptors for the event loop, thread pipes, logs, snapshots, and channels to a few hundred nodes."""
 S3_CONNECTIONS_BASE = 4_096
 CLIENT_CONNECTIONS_FIRST = 36_864
-"""The S3 and admin connections that get descriptors before the limit on gRPC connections grows."""
+"""The S3 and admin connections that get descriptors before a large cluster's gRPC connections do."""
 CONNECTIONS_MIN = 64
 """The minimum number of connections for all listeners together, however low the descriptor limit is."""
 
 
-def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
-    """Divides `limit` file descriptors between the store and the listeners."""
+def compute_fd_budget(settings: Settings, limit: int, peers: int = 0) -> FdBudget:
+    """Divides `limit` file descriptors between the store and the listeners, on a node that has `peers` other nodes."""
     bounds = settings.limits
     chosen = {"s3": choose_s3_connections(settings), "admin": choose_admin_connections(settings)}
     wanted = {
@@ -74,7 +75,10 @@ def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
     needed = store + total
     more_served = min(served_max - served, max(0, limit - needed) // 2)
     store += more_served
-    for_clients = max(0, min(sum(chosen.values()), CLIENT_CONNECTIONS_FIRST) - wanted["s3"] - wanted["admin"])
+    for_clients = sum(chosen.values())
+    if count_grpc_connections(settings, 2 * peers) > bounds.grpc_connections_max:  # the cluster could not double
+        for_clients = min(for_clients, CLIENT_CONNECTIONS_FIRST)
+    for_clients = max(0, for_clients - wanted["s3"] - wanted["admin"])
     more_accepted, more_dialed = _grow_grpc(settings, limit - store - total - for_clients)
     wanted["grpc"] += more_accepted
     total += more_accepted

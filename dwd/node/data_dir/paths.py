@@ -102,6 +102,14 @@ def load_peers(files: Files, paths: Paths) -> dict[NodeId, str]:
         return {}
 
 
+def count_peers(files: Files, paths: Paths) -> int:
+    """Returns how many other nodes this node knew when it last ran, or 0 if that cannot be read."""
+    try:
+        return max(0, len(load_peers(files, paths)) - 1)
+    except DwError:
+        return 0
+
+
 def save_peers(files: Files, paths: Paths, addresses: Mapping[NodeId, str]) -> None:
     files.make_directory(paths.identity)
     content = {hex_id(node): address for node, address in sorted(addresses.items())}

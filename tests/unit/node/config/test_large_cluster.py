@@ -65,11 +65,18 @@ def test_every_stream_gets_a_socket_and_a_descriptor(settings: Settings, servers
 
 def test_grpc_connections_of_a_thousand_such_servers_fit(settings: Settings, servers: Servers) -> None:
     limit, largest = DESCRIPTOR_LIMITS["deploy/systemd/dwd.service"], replace(servers, nodes=1_000)
-    budget = descriptors.compute_fd_budget(settings, limit)
+    budget = descriptors.compute_fd_budget(settings, limit, peers=largest.nodes - 1)
     with_bulk_data = largest.grpc_connections - (largest.nodes - 1)  # Raft has one of each node for itself
     assert with_bulk_data <= count_bulk_connections(budget.grpc, largest.nodes - 1)
     assert max(WORKER_STREAMS, DEVICE_STREAMS) <= STREAMS_A_CONNECTION
     assert budget.s3 >= 64_000
+
+
+def test_clients_lose_no_connection_to_grpc_in_a_cluster_of_twenty(settings: Settings) -> None:
+    fixed = settings.model_copy(update={"limits": settings.limits.model_copy(update={"grpc_connections_max": 2_048})})
+    for limit in (65_536, 131_072):
+        default, with_fixed = (descriptors.compute_fd_budget(one, limit, NODES - 1) for one in (settings, fixed))
+        assert (default.s3, default.admin) == (with_fixed.s3, with_fixed.admin)
 
 
 def test_grpc_limit_grows_only_into_memory_and_only_when_it_is_not_set(monkeypatch: pytest.MonkeyPatch) -> None:
