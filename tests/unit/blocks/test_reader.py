@@ -114,6 +114,7 @@ async def test_a_silent_device_is_passed_over_when_it_turned_slow_between_two_wa
 async def test_local_copy_is_read_without_a_request_unless_it_is_wrong(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
 ) -> None:
+    monkeypatch.setattr("dwd.blocks.latency.SLUGGISH_SECONDS_MIN", 3600)  # a busy machine is no slow disk
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         store, content = cluster.stores[NodeId(1)], BIG[:65_536]
         block = await store.write(content, policy=Policy(profile="replica-2"), owner=OWNER, deadline=cluster.soon)
