@@ -7,6 +7,7 @@ in its next evaluation round.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Any
 
 import grpc
@@ -138,15 +139,13 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return await queries.list_deliveries(self._service, request.channel)
 
     async def RetryDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
-        chosen = await self._service.store.change(
-            lambda draft: outbox.retry(draft, request.ids, request.channel, by=_get_caller_name(context))
-        )
+        edit = partial(outbox.retry, by=_get_caller_name(context))
+        chosen = await self._service.store.change_deliveries(edit, request.ids, request.channel)
         return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
     async def DropDeliveries(self, request: pb.ChangeDeliveriesRequest, context: Context) -> pb.ChangeDeliveriesReply:
-        chosen = await self._service.store.change(
-            lambda draft: outbox.drop_dead_letters(draft, request.ids, request.channel, by=_get_caller_name(context))
-        )
+        edit = partial(outbox.drop_dead_letters, by=_get_caller_name(context))
+        chosen = await self._service.store.change_deliveries(edit, request.ids, request.channel)
         return pb.ChangeDeliveriesReply(ids=[delivery.name for delivery in chosen])
 
     @property

@@ -14,7 +14,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
@@ -143,6 +143,23 @@ class EngineStore:
             if error.code != "meta.record_contended":
                 raise
             raise Busy("alert.contended", "too many concurrent changes to alerts", hint="retry the command") from None
+
+    async def change_deliveries(
+        self, edit: Callable[[Draft, Sequence[str], str], list[Delivery]], names: Sequence[str], channel: str
+    ) -> list[Delivery]:
+        """Calls `edit` with the names and the channel that select deliveries, and returns those that it changed.
+
+        The whole outbox does not fit in one command, so it is changed one channel at a time.
+        """
+
+        async def change_queue(queue: str) -> list[Delivery]:
+            return await self.change(lambda draft: edit(draft, names, queue))
+
+        if names or channel:
+            return await change_queue(channel)
+        queues = sorted({delivery.channel for delivery in (await self.read()).deliveries.values()})
+        changed = [delivery for queue in queues for delivery in await change_queue(queue)]
+        return sorted(changed, key=lambda delivery: delivery.number)
 
     async def read_message(self, number: int) -> Notification | None:
         """Returns a stored message, or None once it has no deliveries left."""

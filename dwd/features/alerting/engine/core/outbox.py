@@ -53,6 +53,8 @@ REPORT_BYTES_MAX = 220 * KIB
 MESSAGE_BYTES = 600
 DELIVERY_BYTES = 600
 """The fixed overhead of a message record and a delivery record, without their texts."""
+REMOVAL_BYTES = 150
+"""What a command needs to delete a delivery and its message."""
 LINES_MAX = 20
 
 
@@ -189,7 +191,10 @@ def drop_dead_letters(draft: Draft, names: Sequence[str], channel: str, *, by: s
 def remove_obsolete(draft: Draft, channels: Collection[str]) -> None:
     """Removes the deliveries of deleted channels, and expired Retry-After pauses."""
     for delivery in [delivery for delivery in draft.deliveries.values() if delivery.channel not in channels]:
+        if draft.is_full():
+            break
         del draft.deliveries[delivery.number]
+        draft.spent_bytes += REMOVAL_BYTES
     holds = {name: until for name, until in draft.head.holds.items() if name in channels and until > draft.steady_ms}
     if holds != draft.head.holds:
         draft.head = replace(draft.head, holds=holds)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from asyncio import sleep
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import pairwise
 from unittest.mock import patch
 
@@ -20,10 +22,21 @@ from dwd.features.alerting.channels.core.notification import (
     Retry,
 )
 from dwd.features.alerting.core.rule import Severity
-from dwd.features.alerting.engine.core import outbox, overrides
+from dwd.features.alerting.engine.core import engine_state, outbox, overrides
+from dwd.features.alerting.engine.core.engine_state import Draft
 from dwd.features.alerting.engine.core.values import RuleOverride
 from tests.support.fakes.alert_cluster import CHAT, DISK, NODE, TEST_RULES, AlertCluster
 from tests.unit.features.alerting.engine.stories import SETTLED, acknowledge, silence, states_of, story
+
+DOWN = Notification(
+    action=Action.TRIGGER,
+    dedup_key="",
+    delivery_id="",
+    cluster="lab",
+    title="Down",
+    severity=Severity.INFO,
+    at_unix_ms=1,
+)
 
 
 def failing() -> Outcome:
@@ -120,6 +133,41 @@ async def test_outbox_stays_bounded_and_says_so_when_a_channel_stays_broken(clus
             await sleep(SETTLED)
     assert [one.title for one in (await cluster.stored()).deliveries.values()] == ["Node 2 is down", "Node 3 is down"]
     assert "The outbox of pager is full; dropped: Node 1 is down" in [event.text for event in cluster.events()]
+
+
+async def fill_with_dead_letters(cluster: AlertCluster, channels: Sequence[str]) -> None:
+    """Stops the evaluation and the deliveries, and gives each channel 100 refused notifications."""
+
+    def fill(draft: Draft, channel: str) -> None:
+        for number in range(100):
+            outbox.enqueue(draft, replace(DOWN, dedup_key=str(number)), [channel])
+        draft.deliveries |= {
+            number: replace(one, dead=True) for number, one in draft.deliveries.items() if one.channel == channel
+        }
+
+    cluster.nodes[0].believes_it_leads = False
+    for channel in channels:
+        await cluster.change(partial(fill, channel=channel))
+
+
+@story
+async def test_whole_outbox_is_retried_without_a_larger_command_than_for_one_channel(cluster: AlertCluster) -> None:
+    await fill_with_dead_letters(cluster, ["pager", "chat"])
+    retry, cluster.largest_write = partial(outbox.retry, by="ann"), 0
+    assert len(await cluster.service.store.change_deliveries(retry, (), "pager")) == 100
+    one_channel = cluster.largest_write
+    assert [one.number for one in await cluster.service.store.change_deliveries(retry, (), "")] == [*range(1, 201)]
+    assert cluster.largest_write < 1.1 * one_channel
+    assert not any(one.dead for one in (await cluster.stored()).deliveries.values())
+
+
+@story
+async def test_deliveries_of_removed_channels_go_in_rounds_that_fit_a_command(cluster: AlertCluster) -> None:
+    await fill_with_dead_letters(cluster, ["gone", "also-gone"])
+    with patch.object(engine_state, "CHANGE_BYTES", 150 * outbox.REMOVAL_BYTES):
+        for left in (50, 0):
+            await cluster.change(lambda draft: outbox.remove_obsolete(draft, ()))
+            assert len((await cluster.stored()).deliveries) == left
 
 
 @story
