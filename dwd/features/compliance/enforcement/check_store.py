@@ -36,9 +36,11 @@ from dwd.features.compliance.enforcement.core.history import (
     periods_of,
     worst,
 )
+from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
+from dwd.meta.core.control.records.table import RECORDS_MAX
 from dwd.meta.records import Kept, Records, zero_padded_name
 
 STATUSES, HISTORY, SEARCHES = "compliance.sheet", "compliance.history", "compliance.search"
@@ -47,6 +49,8 @@ ENTRIES_KEPT = 2_000
 
 Only a change adds an entry, and the audit log keeps all changes for its whole retention.
 """
+ALL_ENTRIES_KEPT = RECORDS_MAX // 2
+"""The most history entries of all scopes. Once the control group is full, it refuses new alerts and backups."""
 CLUSTER = "*"
 
 
@@ -95,7 +99,14 @@ class CheckStore:
         await self.find(scope)
 
     async def trim(self, scope: Scope) -> None:
-        await self._entries.trim(ENTRIES_KEPT, prefix=scope_record_prefix(scope))
+        """Deletes the scope's oldest entries. A gap takes their place, because they may have shown a violation."""
+        folder, scopes = scope_record_prefix(scope), len(get_enabled_frameworks(self._meta.view).scopes)
+        kept = min(ENTRIES_KEPT, ALL_ENTRIES_KEPT // max(1, scopes))
+        names = [record.name async for record in self._entries.each(folder) if record.value.at_ms]
+        if len(names) > kept:
+            await self._entries.put(folder + zero_padded_name(0), Entry(at_ms=0, gap=True))
+            for name in names[:-kept]:
+                await self._entries.remove(name)
 
     async def read_check_statuses(self, scope: Scope) -> tuple[CheckStatus, ...]:
         """Returns the current status of every check of the scope's framework.
@@ -156,7 +167,7 @@ class CheckStore:
                     line.append(record.value)
                 await asyncio.sleep(0)
         for folder, count in counts.items():
-            if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # what was trimmed may have been a violation
+            if count >= ENTRIES_KEPT and oldest[folder] > from_ms:  # release 1.4 trimmed without a gap
                 timelines[folder].insert(0, Entry(at_ms=from_ms, gap=True))
         for status in await self._find_relevant_statuses(scope):
             if status.is_stale(self._clock.unix_ms()):

@@ -84,10 +84,11 @@ async def test_history_tells_violations_gaps_and_the_time_without_the_framework(
     assert [(one.before, one.after) for one in changes[:2]] == [("", "enforced"), ("enforced", "violated")]
 
 
+@pytest.mark.parametrize(("limit", "entries"), [("ENTRIES_KEPT", 2), ("ALL_ENTRIES_KEPT", 4)])
 async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_say(
-    clinic: Clinic, monkeypatch: pytest.MonkeyPatch
+    clinic: Clinic, monkeypatch: pytest.MonkeyPatch, limit: str, entries: int
 ) -> None:
-    monkeypatch.setattr(check_store, "ENTRIES_KEPT", 2)
+    monkeypatch.setattr(check_store, limit, entries)
     check, everywhere = Told(), Scope(framework=PHI.framework)
     assessor, _ = clinic.assessing({CheckId.TLS: check})
     await clinic.enable(everywhere)
