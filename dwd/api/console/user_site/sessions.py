@@ -61,7 +61,8 @@ class UserSessions:
         if len(own) >= SESSIONS_PER_PERSON_MAX:
             self.end(own[0])
         if len(self._open) >= SESSIONS_MAX:
-            raise Busy("console.sessions", "too many users are signed in on this node", hint="try again later")
+            message = f"this node has reached its limit of {SESSIONS_MAX:,} users' sessions"
+            raise Busy("console.sessions", message, hint="try again later")
         secret, token = secrets.token_urlsafe(SECRET_BYTES), secrets.token_urlsafe(SECRET_BYTES)
         digest, now = hash_secret(secret), self._clock.monotonic()
         self._open[digest] = UserSession(

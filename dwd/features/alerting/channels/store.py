@@ -8,6 +8,7 @@ from __future__ import annotations
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
 from dwd.base.json_form import from_json, to_json
+from dwd.base.units import KIB
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.records.commands import ABSENT, RecordRow
@@ -68,7 +69,7 @@ class ChannelStore:
             + sum(len(to_json(record.value)) + len(record.sealed) for record in others)
         )
         if len(others) >= CHANNELS_MAX or size > BYTES_MAX:
-            message = f"cannot add another channel: the cluster already has {len(others)}"
+            message = f"a cluster can have at most {CHANNELS_MAX} channels, totaling {BYTES_MAX // KIB} KiB"
             raise InvalidArgument("alert.channels_full", message, hint="remove one with `dwctl alert channels remove`")
         try:
             await self._records.put(channel.name, channel, expected=None if replace else ABSENT, secret=secret)

@@ -174,8 +174,11 @@ class Incidents:
         if duplicate := next((incident for incident in open_incidents if incident.title == title), None):
             hint = f"update it with `dwctl incident update {duplicate.id}`, or use another title"
             raise AlreadyExists("incident.exists", f"open incident {duplicate.id} already has this title", hint=hint)
-        if len(open_incidents) >= OPEN_MAX or number > INCIDENTS_MAX:
-            message = f"a cluster can have at most {INCIDENTS_MAX:,} incidents, and at most {OPEN_MAX} open ones"
+        if number > INCIDENTS_MAX:
+            message = f"a cluster can have at most {INCIDENTS_MAX:,} incidents, including closed ones"
+            raise Conflict("incident.too_many", message, hint="record further incidents elsewhere")
+        if len(open_incidents) >= OPEN_MAX:
+            message = f"a cluster can have at most {OPEN_MAX} open incidents"
             raise Conflict("incident.too_many", message, hint="close the incidents that are resolved")
 
     async def _store(

@@ -42,7 +42,7 @@ async def test_channel_is_kept_sealed_sent_through_replaced_and_removed(
         assert isinstance(await sender.send("webhook", DOWN), Refused)
         with pytest.raises(AlreadyExists):
             await store.add(channel, secrets, replace=False)
-        with pytest.raises(InvalidArgument, match="cannot add another channel"):
+        with pytest.raises(InvalidArgument, match="at most 1 channels"):
             await store.add(replace(channel, name="second"), secrets, replace=False)
         await store.add(channel, secrets, replace=True)
         await until(lambda: store.decrypt_cached("webhook") == (channel, secrets))

@@ -112,3 +112,15 @@ def test_fullest_story_fits_a_record() -> None:
     timeline = rules.with_events(timeline, (replace(event, event=f"e{number}") for number in range(500)))
     assert timeline.more_events
     assert len(to_json(timeline)) < BLOB_BYTES_MAX - 20_000
+
+
+async def test_closing_is_advised_only_where_it_makes_room(
+    meta: MetaClient, clock: ManualClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    incidents = Incidents(meta, clock)
+    await incidents.open("first", Change(), began_ms=0, by="ann")
+    for limit, advice in (("OPEN_MAX", "close the incidents"), ("INCIDENTS_MAX", "elsewhere")):
+        monkeypatch.setattr(f"dwd.features.compliance.reports.incidents.{limit}", 1)
+        with pytest.raises(DwError) as refusal:
+            await incidents.open("second", Change(), began_ms=0, by="ann")
+        assert advice in refusal.value.hint
