@@ -14,6 +14,7 @@ from dwd.base.errors import NotFound
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import join_first_few
+from dwd.base.work import collect
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
@@ -44,6 +45,7 @@ from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
 """The name prefix of the test user whose access the self-test revokes. No other user name contains a colon."""
+ROLES_A_PIECE = 50
 RIGHTS_MAX = 40
 RIGHT_CHARACTERS_MAX = 200
 """The longest description of one right.
@@ -72,11 +74,13 @@ class Holders:
             for row in operators
             if row.standing is Standing.ENABLED and not 0 < row.expires_unix_ms <= now_ms
         ]
-        users = (row async for row in self._list_users() if not row.name.startswith(CANARY))
-        entries += [_describe_user(row, self._meta.view) async for row in users if row.standing is Standing.ENABLED]
         view = self._meta.view
+        async for row in self._list_users():
+            if row.standing is Standing.ENABLED and not row.name.startswith(CANARY):
+                entries.append(_describe_user(row, view))
+                await asyncio.sleep(0)
         roles = set(view.iam_names(Entity.ROLE)) - set(view.iam_names(Entity.ROLE, DISABLED))
-        entries += [_describe_role(view, name) for name in sorted(roles)]
+        entries += await run_in_steps(collect((_describe_role(view, name) for name in sorted(roles)), ROLES_A_PIECE))
         tokens = (row async for row in self._list_tokens() if row.standing is Standing.ENABLED)
         return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
