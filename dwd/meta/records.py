@@ -6,6 +6,7 @@ fields, and each new field needs a default.
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import field, replace
@@ -188,6 +189,8 @@ async def iter_record_rows(read: ReadRecords, query: ListRecords) -> AsyncIterat
         for row in answer.records:
             after = row.path
             yield row
+        if more:
+            await asyncio.sleep(0)  # a read of the local replica does not yield
 
 
 async def retry_on_conflict(

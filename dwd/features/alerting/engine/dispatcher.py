@@ -92,7 +92,9 @@ class NotificationDispatcher:
     async def _deliver_next(self, channel: str, tenure: Tenure) -> None:
         """Sends a channel's next delivery. It reads from the quorum first, so that a deposed leader sends nothing."""
         stored = await self._store.read()
-        delivery, wait_ms = outbox.find_next_deliveries(stored, tenure.steady_ms()).get(channel, (None, 0))
+        own = {number: queued for number, queued in stored.deliveries.items() if queued.channel == channel}
+        due = outbox.find_next_deliveries(replace(stored, deliveries=own), tenure.steady_ms())
+        delivery, wait_ms = due.get(channel, (None, 0))
         if delivery is None or wait_ms or not tenure.is_current(stored.head):
             return
         if (message := await self._store.read_message(delivery.message)) is None:
