@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Busy, Conflict, NotFound, SafetyRefused
+from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.formats.classification import (
     ALL_BUCKETS,
     CLASSIFICATION,
@@ -30,10 +30,11 @@ from dwd.base.formats.classification import (
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.strong_buckets import strong_unsupported_error
+from dwd.base.units import KIB
 from dwd.base.work import collect
 from dwd.features.compliance.classification.core import changes
 from dwd.features.compliance.classification.core.changes import Selector
-from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.documents import DOCUMENT_BYTES_MAX, ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.records import Records, retry_on_conflict
@@ -197,6 +198,9 @@ class Classifier:
     async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
         old = await self._read_stored(bucket)
         after = edit(old.value)
+        if old.row is not None and len(encode_classification(after)) > DOCUMENT_BYTES_MAX:
+            message = f"the labels and legal holds of {bucket} can total at most {DOCUMENT_BYTES_MAX // KIB} KiB"
+            raise InvalidArgument("meta.blob_length", message, hint="classify by tag, or by shorter prefixes")
         if after.has_retention_or_hold and self._context.meta.view.get_strong_config(bucket):
             raise strong_unsupported_error(bucket, "retention and legal holds")
         gains_lock = after.has_retention_or_hold and old.row is not None and not old.row.object_lock

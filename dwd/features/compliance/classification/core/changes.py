@@ -10,15 +10,12 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.classification import REGULATED, Classification, DataClass, Hold, Label, Retention, is_downgrade
 from dwd.base.frozen import frozen
-from dwd.base.json_form import to_json
 from dwd.base.remarks import sanitize_remark
-from dwd.base.units import DAY_SECONDS, KIB, format_period
+from dwd.base.units import DAY_SECONDS, format_period
 from dwd.meta.core.control.protections.entries import merge_classifications
 from dwd.objects.core.names import KEY
 
 LABELS_MAX = 100
-LABELS_BYTES_MAX = 128 * KIB
-"""The size limit of all labels of a bucket. It leaves room in the stored document for the most legal holds."""
 HOLDS_MAX = 100
 RETENTION_YEARS_MAX = 100
 TAG_CHARACTERS_MAX = 256
@@ -55,9 +52,8 @@ def apply_label(old: Classification, at: Selector, data_class: DataClass | None,
     stay = tuple(label for label in old.labels if not at.selects(label) or (adds and label.data_class in REGULATED))
     given = () if data_class is None else (Label(data_class=data_class, prefix=at.prefix, tag=at.tag),)
     labels = tuple(sorted({*stay, *given}, key=lambda label: (label.prefix, label.tag or (), label.data_class)))
-    is_too_large = len(labels) > len(old.labels) and sum(map(len, map(to_json, labels))) > LABELS_BYTES_MAX
-    if is_too_large or len(labels) > max(LABELS_MAX, len(old.labels)):  # a merge of regions may have left more
-        message = f"a bucket can have at most {LABELS_MAX} labels, totaling {LABELS_BYTES_MAX // KIB} KiB"
+    if len(labels) > max(LABELS_MAX, len(old.labels)):  # a merge of regions may have left more
+        message = f"a bucket can have at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
     before, after = old.classify_object(at.prefix, tags), new.classify_object(at.prefix, tags)
