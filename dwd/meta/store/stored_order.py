@@ -30,16 +30,18 @@ class StoredOrder:
             raise InvariantViolation(f"table {table} has no primary key and cannot be scanned")
         self._places: list[int] = [place for place, _ in key]
         self._descending = {place for (place,) in connection.execute(_DESCENDING, (table,))}
-        columns = [(quote_identifier(name), place in self._descending) for place, name in key]
         select = f"SELECT * FROM {quote_identifier(table)}"
-        order = ", ".join(f"{name} DESC" if descends else name for name, descends in columns)
+        order = ", ".join(
+            quote_identifier(name) + (" DESC" if place in self._descending else "") for place, name in key
+        )
         self.first: LiteralString = f"{select} ORDER BY {order} LIMIT ?"
         self.following: list[LiteralString] = []
         """For each column of the key, the statement that reads the later rows which first differ in that column."""
         same: LiteralString = ""
-        for name, descends in columns:
-            self.following.append(f"{select} WHERE {same}{name} {'<' if descends else '>'} ? ORDER BY {order} LIMIT ?")
-            same += f"{name} = ? AND "
+        for place, name in key:
+            later = quote_identifier(name) + (" < ?" if place in self._descending else " > ?")
+            self.following.append(f"{select} WHERE {same}{later} ORDER BY {order} LIMIT ?")
+            same += f"{quote_identifier(name)} = ? AND "
 
     def read_page(self, connection: apsw.Connection, after: Row | None, limit: int) -> list[Row]:
         """Returns up to `limit` rows that follow the row `after`, or the first rows if it is None."""
