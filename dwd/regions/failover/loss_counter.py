@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import replace
 from typing import ClassVar
 
 from dwd.base.clock import Clock
@@ -59,6 +58,18 @@ class AskReceived(Ask[ReceivedDots]):
     slots: tuple[Slot, ...]
 
 
+@frozen
+class _LostVersion:
+    """A version with changes that the target lacks. `size` is 0 if it lacks only edits."""
+
+    write: bytes
+    size: int
+    first_ms: int
+    last_ms: int
+    is_dated: bool
+    """Whether `first_ms` is the time of the first of these changes. Otherwise it is earlier."""
+
+
 class LossCounter:
     """Counts the loss of a failover in its source, and answers the source's questions in its target."""
 
@@ -67,26 +78,30 @@ class LossCounter:
         links.serve(AskReceived, self._serve_received)
 
     async def count(self, federation: Federation, record: Failover) -> Risk:
-        """Returns the exact loss, or an upper bound if a bucket has lost more than REMEMBERED_MAX versions.
+        """Returns the exact loss, or else an upper bound.
 
+        It is a bound if a bucket has lost more than REMEMBERED_MAX versions, or the oldest lost change has no date.
         Raises the errors of `read_pending_page` and `Links.ask`.
         """
         target = federation.charter.region_by_number(record.target)
-        operations = size = oldest_ms = newest_ms = 0
-        is_exact = True
+        operations = size = newest_ms = 0
+        oldest: _LostVersion | None = None
+        has_no_repeats = True
         async for row in self._meta.view.iter_buckets():
             if target not in self._meta.view.replication(row.name).peers(federation):
                 continue
             counted: set[bytes] = set()
-            async for change, first_ms, last_ms in self._iter_lost_versions(row.name, target, record):
-                if (write := _identify_write(change)) in counted:
+            async for lost in self._iter_lost_versions(row.name, target, record):
+                if lost.write in counted:
                     continue
                 if len(counted) < REMEMBERED_MAX:
-                    counted.add(write)
+                    counted.add(lost.write)
                 else:
-                    is_exact = False
-                operations, size = operations + 1, size + change.size
-                oldest_ms, newest_ms = min(oldest_ms or first_ms, first_ms), max(newest_ms, last_ms)
+                    has_no_repeats = False
+                operations, size, newest_ms = operations + 1, size + lost.size, max(newest_ms, lost.last_ms)
+                if oldest is None or lost.first_ms < oldest.first_ms:
+                    oldest = lost
+        oldest_ms, is_exact = (oldest.first_ms, has_no_repeats and oldest.is_dated) if oldest else (0, True)
         return Risk(
             operations=operations,
             bytes=size,
@@ -97,28 +112,20 @@ class LossCounter:
             oldest_unix_ms=oldest_ms,
         )
 
-    async def _iter_lost_versions(
-        self, bucket: str, target: Region, record: Failover
-    ) -> AsyncIterator[tuple[Sighting, int, int]]:
-        """Yields each version, with the bytes that were lost as its size, and the times of its first and last loss."""
+    async def _iter_lost_versions(self, bucket: str, target: Region, record: Failover) -> AsyncIterator[_LostVersion]:
         async for page in iter_pending_pages(self._meta, bucket, target.number, self._new_deadline):
             changes = [change for change in page if _is_client_change(change)]
-            dots = await self._fetch_received(bucket, target, [change.slot for change in changes])
+            slots = [change.slot for change in changes]
+            dots = await self._fetch_received(bucket, target, slots)
             # The target may have the write of a conflict record, but not yet the write that beat it.
-            contested = [change.slot.key for change in changes if is_hidden_version(change.slot.name)]
-            current = await self._fetch_received(bucket, target, [_make_null_slot(key) for key in contested])
+            contested = [_make_null_slot(slot.key) for slot in slots if is_hidden_version(slot.name)]
+            dots |= await self._fetch_received(bucket, target, contested)
+            entries = await find_entries(self._meta, bucket, {*slots, *contested}, deadline=self._new_deadline())
             for change in changes:
-                received = dots[change.slot]
-                if is_hidden_version(change.slot.name):
-                    received = max(received, current[_make_null_slot(change.slot.key)])
-                lost = [
-                    dot for dot in (change.dot, *change.edits) if region_of(dot) == record.source and dot > received
-                ]
-                if lost:
-                    # `since` dates an earlier change that was overwritten, unless the target has received that one.
-                    earlier = [change.since] if stamp_ms(change.since) > stamp_ms(received) else []
-                    version = change if change.dot in lost else replace(change, size=0)
-                    yield version, stamp_ms(min(lost + earlier)), stamp_ms(max(lost))
+                origin = _make_null_slot(change.slot.key) if is_hidden_version(change.slot.name) else change.slot
+                history = [entries[slot] for slot in (change.slot, origin) if slot in entries]
+                if lost := _find_loss(change, history, record.source, max(dots[change.slot], dots[origin])):
+                    yield lost
 
     async def _fetch_received(self, bucket: str, target: Region, slots: Sequence[Slot]) -> dict[Slot, Stamp]:
         if not slots:
@@ -144,6 +151,35 @@ class LossCounter:
 def _is_client_change(change: Sighting) -> bool:
     """Returns whether clients made the change. That is untrue of drafts, and of the removal of a conflict record."""
     return not is_hidden_version(change.slot.name) or change.slot.name == conflict_version_id(change.dot)
+
+
+def _find_loss(
+    change: Sighting, history: Sequence[SharedEntry], source: RegionId, received: Stamp
+) -> _LostVersion | None:
+    """Returns what the target lacks of a version. `history` has its entry, and for a conflict record that of its key.
+
+    Only the last of several changes is stored. `since` dates the first, unless the version was being sent at the time.
+    All that is known then is that the first came after the change which the target has.
+    """
+    lost = [dot for dot in (change.dot, *change.edits) if region_of(dot) == source and dot > received]
+    if not lost:
+        return None
+    first, is_dated = min(lost), True
+    if change.dot in lost:
+        replaced = history[0].register.vector if history else ()
+        follows_loss = any(region_of(dot) == source and received < dot < change.dot for dot in replaced)
+    else:
+        follows_loss = any(stamp_ms(entry.since) < stamp_ms(first) for entry in history)
+    if follows_loss:
+        is_dated = stamp_ms(received) < stamp_ms(change.since) and change.since < first
+        first = change.since if is_dated else min(first, received or min(entry.since for entry in history))
+    return _LostVersion(
+        write=_identify_write(change),
+        size=change.size if change.dot in lost else 0,
+        first_ms=stamp_ms(first),
+        last_ms=stamp_ms(max(lost)),
+        is_dated=is_dated,
+    )
 
 
 def _identify_write(change: Sighting) -> bytes:

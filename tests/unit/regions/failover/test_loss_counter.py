@@ -1,4 +1,4 @@
-"""The count of a failover's loss, while changes arrive or a shard is split between two of its reads."""
+"""The count of a failover's loss, if keys are written again or a shard is split between two of its reads."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dwd.base.failovers import LossBasis
-from dwd.base.ids import JobId, NodeId
+from dwd.base.ids import JobId, NodeId, stamp_ms
 from dwd.base.versions import NULL_VERSION
 from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.commands import BeginResharding
@@ -20,6 +20,7 @@ from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.regions.failover import loss_counter
 from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.replication.receiver import find_entries
 from dwd.regions.replication.sender import Sender
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -33,20 +34,46 @@ EXACT = (LossBasis.EXACT, len(LOST), len(LOST))
 
 
 @pytest.fixture
-async def fenced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
-    """Regions that send only when told to. eu is fenced, and has yet to count its writes of one byte to LOST."""
+async def paused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+    """Regions that send and count only when told to."""
     monkeypatch.setattr(anti_entropy, "PAGE_ROWS", 2)
     monkeypatch.setattr(AutoFailover, "idle_seconds", 0.1)
     async with federation(tmp_path, "eu", "us") as world:
-        eu, us = world.sites
-        eu.workers.pause(AutoFailover.name)
+        world.sites[0].workers.pause(AutoFailover.name)
         for site in world.sites:
             site.workers.pause(Sender.name)
-        for key in LOST:
-            await eu.put(key, b"x")
-        await Run(us, "fence", region="eu").whole(force=True)
-        await until(lambda: own(eu).epoch == 2)
         yield world
+
+
+@pytest.fixture
+async def fenced(paused: World) -> World:
+    """eu is fenced, and has yet to count its writes of one byte to LOST."""
+    for key in LOST:
+        await paused.sites[0].put(key, b"x")
+    await fence(paused)
+    return paused
+
+
+async def fence(world: World) -> None:
+    eu, us = world.sites
+    await Run(us, "fence", region="eu").whole(force=True)
+    await until(lambda: own(eu).epoch == 2)
+
+
+async def send(source: Site, target: Site, key: str) -> None:
+    """Delivers the key's current version, and leaves it in the backlog."""
+    replicator = source.parts.sender.make_replicator(target.region, source.meta.view.bucket(BUCKET))
+    await replicator.send_version(Slot(key=key, name=NULL_VERSION))
+
+
+async def write_times(site: Site, key: str, count: int) -> list[int]:
+    """Writes the key `count` times, and returns when."""
+    times = []
+    for _ in range(count):
+        await site.put(key, b"x")
+        entries = await find_entries(site.meta, BUCKET, [slot := Slot(key=key, name=NULL_VERSION)], deadline=soon())
+        times.append(stamp_ms(entries[slot].register.dot))
+    return times
 
 
 def disturb(site: Site, kind: type, action: Callable[[int], Awaitable[None]], patch: pytest.MonkeyPatch) -> list[Any]:
@@ -66,8 +93,7 @@ def disturb(site: Site, kind: type, action: Callable[[int], Awaitable[None]], pa
 async def replicate_write(world: World, key: str) -> None:
     eu, us = world.sites
     await us.put(key, b"from us")
-    replicator = us.parts.sender.make_replicator(eu.region, us.meta.view.bucket(BUCKET))
-    await replicator.send_version(Slot(key=key, name=NULL_VERSION))
+    await send(us, eu, key)
     assert await eu.get(key) == b"from us"
 
 
@@ -159,3 +185,54 @@ async def test_split_of_either_region_while_the_target_is_asked_restarts_the_cou
     disturb(fenced.sites[1], FindEntries, reshard, monkeypatch)
     assert await count(fenced) == EXACT
     assert len(site.meta.holders(BUCKET)) == 2
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True])
+@pytest.mark.parametrize("ends_with_deletion", [False, True])
+async def test_rpo_begins_with_the_first_of_several_lost_writes_of_a_key(paused, is_overwritten, ends_with_deletion):
+    eu, us = paused.sites
+    times = await write_times(eu, "status", 3)
+    if ends_with_deletion:
+        await eu.delete("status")
+    await fence(paused)
+    if is_overwritten:
+        await replicate_write(paused, "status")
+    assert await count(paused) == (LossBasis.EXACT, 1, 0 if ends_with_deletion else 1)
+    risk = charter(us).failovers[0].risk
+    assert abs(risk.oldest_unix_ms - times[0]) <= 1
+    assert risk.rpo_ms >= times[-1] - times[0] - 1
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True])
+@pytest.mark.parametrize(("lost", "basis"), [(1, LossBasis.EXACT), (3, LossBasis.UPPER_BOUND)])
+async def test_rpo_of_a_key_that_was_written_while_it_was_sent_is_never_too_short(paused, lost, basis, is_overwritten):
+    eu, us = paused.sites
+    (received,) = await write_times(eu, "status", 1)
+    await send(eu, us, "status")
+    times = await write_times(eu, "status", lost)
+    await fence(paused)
+    if is_overwritten:
+        await replicate_write(paused, "status")
+    assert await count(paused) == (basis, 1, 1)
+    assert charter(us).failovers[0].risk.rpo_ms == (1 if lost == 1 else times[-1] - received)
+
+
+async def test_write_that_the_source_had_received_does_not_extend_the_rpo(paused):
+    eu, us = paused.sites
+    await replicate_write(paused, "status")
+    (written,) = await write_times(eu, "status", 1)
+    await fence(paused)
+    assert await count(paused) == (LossBasis.EXACT, 1, 1)
+    assert charter(us).failovers[0].risk.oldest_unix_ms == written
+
+
+@pytest.mark.parametrize("is_overwritten", [False, True])
+async def test_lost_deletion_counts_even_if_the_key_is_written_again(paused, is_overwritten):
+    eu, us = paused.sites
+    await eu.put("a", b"x")
+    await send(eu, us, "a")
+    await eu.delete("a")
+    await fence(paused)
+    if is_overwritten:
+        await replicate_write(paused, "a")
+    assert await count(paused) == (LossBasis.EXACT, 1, 0)

@@ -11,6 +11,7 @@ from typing import assert_never
 
 from dwd.base.crdt.merkle import DIGEST_BYTES, FANOUT, MODULUS, leaf_of
 from dwd.base.ids import Stamp
+from dwd.base.versions import NULL_VERSION, is_hidden_version
 from dwd.meta.core.shard.replication import entries, filters
 from dwd.meta.core.shard.replication.commands import STEP_ROWS
 from dwd.meta.core.shard.replication.queries import (
@@ -152,19 +153,32 @@ def _list_pending(reader: Reader, query: SurveyPending) -> PendingPage:
         last = Slot(key=rows[-1][0].decode(), name=rows[-1][1]) if len(rows) == PAGE_ROWS else None
         following = replace(position, queued=last, is_queue_counted=last is None)
     rules, _ = filters.read_feed_filters(reader, bucket, region)
-    statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
     pending = []
     for key, name, *_ in rows:
-        if (row := reader.row(statement, (bucket, region, leaf_of(key), key, name))) is None:
+        entry = _find_change(reader, query, rules, position.cursor, key, name)
+        if entry is None or entry.delivery is Delivery.ACKNOWLEDGED:
             continue
-        entry = _decode_entry_status(reader, bucket, rules, row)
-        is_in_feed = entry.changed > position.cursor
-        if entry.delivery is Delivery.ACKNOWLEDGED or is_in_feed != position.is_queue_counted:
+        if (entry.changed > position.cursor) != position.is_queue_counted:
             continue
-        if is_in_feed and entry.since <= position.cursor and not reader.row(_IS_QUEUED, (bucket, key, name, region)):
-            entry = replace(entry, since=entry.changed)  # only another region lacks the earlier change
+        # A conflict record is as old as its conflict. The changes that it stands for were made to the key itself.
+        if is_hidden_version(name) and (own := _find_change(reader, query, rules, position.cursor, key, NULL_VERSION)):
+            entry = replace(entry, since=min(entry.since, own.since) if own.changed > position.cursor else entry.since)
         pending.append(entry)
     return PendingPage(sightings=tuple(pending), position=following)
+
+
+def _find_change(
+    reader: Reader, query: SurveyPending, rules: str, cursor: Stamp, key: bytes, name: int
+) -> Sighting | None:
+    """Reads one entry. Its `since` is not that of an earlier change which only another region lacks."""
+    bucket, region = query.bucket, query.region
+    statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
+    if (row := reader.row(statement, (bucket, region, leaf_of(key), key, name))) is None:
+        return None
+    entry = _decode_entry_status(reader, bucket, rules, row)
+    if entry.since <= cursor < entry.changed and not reader.row(_IS_QUEUED, (bucket, key, name, region)):
+        return replace(entry, since=entry.changed)
+    return entry
 
 
 def _build_page(reader: Reader, query: SurveyLeaves | SurveyKey | SurveyFailures, rows: list[Row]) -> SightingsAnswer:
