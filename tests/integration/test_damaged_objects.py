@@ -115,6 +115,26 @@ def test_overwrite_replaces_lost_objects_but_none_that_can_be_read(tmp_path):
         assert f"MISSING: {len(readable)}" in ran.out + ran.err
 
 
+@pytest.mark.parametrize("selection", ["--damaged", "--only"])
+def test_lost_object_that_has_come_back_from_the_trash_is_restored_with_overwrite(tmp_path, selection):
+    with ExitStack() as stack:
+        store = DiskStore(tmp_path, stack, disks=1, mounts=False)
+        dwctl = store.node.dwctl
+        store.s3.create_bucket(Bucket="files")
+        name = store.put("files", "report", content("report", 100_000))
+        store.back_up()
+        store.s3.delete_object(Bucket="files", Key="report")
+        dwctl("trash", "restore", "files", "report", "--yes").good()
+        delete_volumes(store)
+        assert store.find_failing_reads() == {name}
+        (listed := tmp_path / "damaged.jsonl").write_text(dwctl("heal", "damaged").good().out)
+        restore = ("restore", "vault", selection, *([str(listed)] if selection == "--only" else []), "--yes")
+        job = json.loads(dwctl(*restore).err)["error"]["fields"]["job"]
+        assert "the same size and ETag under this key; --overwrite" in dwctl("backup", "missing", job).out
+        dwctl(*restore, "--overwrite").good()
+        assert store.find_failing_reads() == set()
+
+
 def test_deleted_volumes_and_a_lost_only_node_are_listed(tmp_path):
     with ExitStack() as stack:
         store = DiskStore(tmp_path, stack, disks=1, mounts=False)

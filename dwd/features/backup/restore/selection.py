@@ -194,12 +194,17 @@ def mark_other_contents(spec: RestoreSpec, batch: Sequence[Item], states: Sequen
     Every write to a bucket without versioning has the ID "null", so the backup may have an earlier object of the key.
     """
     replaced = "only a lost object in a bucket without versioning" if spec.damaged else "the cluster's with that one"
-    reason = f"the backup has another object under this key; --overwrite replaces {replaced}"
     marked = []
     for item, state in zip(batch, states, strict=True):
-        is_other = state.content is not None and state.content.modified != item.content.modified and not state.touched
-        stays = is_other and item.listed_as and item.is_restorable and not (spec.overwrite and item.resume)
-        marked.append(_make_unavailable(item, reason) if stays else item)
+        own, saved = state.content, item.content
+        is_kept = item.listed_as and item.is_restorable and not (spec.overwrite and item.resume)
+        if own is None or own.modified == saved.modified or state.touched or not is_kept:
+            marked.append(item)
+            continue
+        is_alike = (own.size, own.etag) == (saved.size, saved.etag)
+        found = "another write with the same size and ETag" if is_alike else "another object"
+        reason = f"the backup has {found} under this key; --overwrite replaces {replaced}"
+        marked.append(_make_unavailable(item, reason))
     return marked
 
 
