@@ -201,7 +201,7 @@ def test_mirrors_to_one_bucket_are_recognized_under_another_address(site):
     assert site.contents("twice") == {"shared": b"early", "x": b"early", "y": b"tardy"}
 
 
-def test_later_of_two_deleting_mirrors_that_began_on_an_empty_target_pauses(site):
+def test_later_of_two_deleting_mirrors_on_an_empty_target_pauses_before_it_copies(site):
     site.create("contested")
     site.create("elder")
     site.create("younger", "y")
@@ -214,7 +214,8 @@ def test_later_of_two_deleting_mirrors_that_began_on_an_empty_target_pauses(site
         ]
 
     (mirror,) = until("the later mirror has paused", find_paused)
-    assert mirror["health"] == "overlap"
+    assert (mirror["health"], site.contents("contested")) == ("overlap", {})
+    assert "Uploads" not in site.s3.list_multipart_uploads(Bucket="contested")
     assert f"`dwctl job cancel {job}`" in mirror["waits_for"]
     assert f"overlaps the data of mirror {job}" in str(site.do("job", "show", mirror["job"]))
 
@@ -276,3 +277,26 @@ def test_one_off_jobs_leave_the_files_of_others_in_a_local_bucket_alone(site, ow
     site.do(*start("bucket.empty", f"bucket={bucket}"), "--force", "--dry-run")
     assert site.run_first_pass(site.mirror(source, bucket))["troubles"] == 1
     assert site.contents(bucket)[key] == content
+
+
+def test_nothing_is_set_up_or_attached_where_an_unfinished_job_deletes(site):
+    site.create("doomed", ObjectLockEnabledForBucket=True)
+    site.do(*site.add_repo("former", "by-name:doomed/old/former"))
+    site.do("backup", "repo", "remove", "former", "--yes")
+    site.do("worker", "set", "jobs.runner", "--pause")
+    job = site.do("job", "start", "object.delete", "bucket=doomed", "prefix=old/", "--yes", "--no-wait")["job"]
+    attach = ("backup", "repo", "attach", "former", "by-name:doomed/old/former", "--identity", site.identity)
+    try:
+        for command in (
+            attach,
+            site.add_repo("late", "by-name:doomed/old/late"),
+            ("storage-class", "set", "DEEP_ARCHIVE", "--remote", "by-name/doomed/old/tier"),
+            ("audit", "anchor", "add", "late", "--remote", "by-name/doomed/old/anchor"),
+        ):
+            assert f"dwctl job cancel {job}" in " ".join(site.refusal(*command).split())
+        site.do(*site.add_repo("beside", "by-name:doomed/new"))
+        assert "Uploads" not in site.s3.list_multipart_uploads(Bucket="doomed")
+        site.do("job", "cancel", job, "--yes")
+    finally:
+        site.do("worker", "set", "jobs.runner", "--resume")
+    until("the repository is attached", lambda: site.cluster.dwctl(*attach).code == 0)

@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import RESERVATIONS
+from dwd.base.ids import job_name
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, is_remote_tier, parse_remote_tier
 from dwd.blocks.placement.policies import class_remote_tier
+from dwd.meta.jobs.kinds import ReplacesObjects
 from dwd.objects.transfer.own_bucket import OwnBucket
-from dwd.objects.transfer.reservations import Reservation, find_local_files, is_reserved_in, make_overlap_error
+from dwd.objects.transfer.reservations import (
+    Reservation,
+    find_local_owner,
+    is_reserved_in,
+    make_overlap_error,
+    shares_uploads,
+)
 from dwd.objects.transfer.target_guard import check_against_mirrors
 
 
@@ -28,13 +38,35 @@ async def list_reservations(context: AdminContext) -> list[Reservation]:
 
 
 async def require_unreserved(context: AdminContext, wanted: Reservation, location: str) -> None:
-    """Raises Conflict remote.overlap if a new location overlaps that of another owner, or a mirror's target."""
+    """Raises Conflict remote.overlap if a new location overlaps that of another owner, or a job's target."""
     for existing in await list_reservations(context):
         if existing.owner == wanted.owner or not existing.overlaps(*wanted.prefixes):
             continue
         if await is_reserved_in(existing, wanted.remote, wanted.bucket, context.meta.view, context.remotes):
             raise make_overlap_error(location, existing.owner)
     check_against_mirrors(context.meta.view, wanted, location)
+    await check_against_jobs(context, wanted, location)
+
+
+async def check_against_jobs(context: AdminContext, wanted: Reservation, location: str) -> None:
+    """Raises Conflict remote.overlap if the location is a local bucket in which an unfinished job replaces objects.
+
+    Such a job looks for reservations only when it is planned.
+    """
+    if context.meta.view.bucket(wanted.bucket) is None:
+        return
+    for row in context.jobs.live():
+        if not isinstance(kind := await context.jobs.load_kind(row.kind), ReplacesObjects):
+            continue
+        changes = kind.locate_changes({argument.name: argument.value for argument in row.arguments})
+        if changes is None or changes[0] not in {"", wanted.bucket} or not wanted.overlaps(changes[1]):
+            continue
+        local, probed = OwnBucket(context.objects, context.clock, wanted.bucket), wanted.prefixes[0]
+        if await shares_uploads(local, partial(context.remotes.bucket, wanted.remote, wanted.bucket), probed):
+            name = job_name(row.job)
+            hint = f"wait for that job to end, or cancel it: `dwctl job cancel {name}`"
+            raise make_overlap_error(location, f"job {name} ({row.kind})", hint=hint)
+        return
 
 
 async def require_unreserved_keys(context: AdminContext, bucket: str, prefix: str) -> None:
@@ -44,9 +76,9 @@ async def require_unreserved_keys(context: AdminContext, bucket: str, prefix: st
         if not is_affected or context.meta.view.bucket(existing.bucket) is None:
             continue
         local = OwnBucket(context.objects, context.clock, existing.bucket)
-        if await find_local_files(existing, local, context.remotes):
+        if found := await find_local_owner(existing, local, context.remotes):
             hint = "choose another bucket or prefix, or use `dwctl job start --force` to change those files too"
-            raise make_overlap_error(f"{existing.bucket}/{prefix}", existing.owner, hint=hint)
+            raise make_overlap_error(f"{existing.bucket}/{prefix}", found.owner, hint=hint)
 
 
 def reserve_tier(context: AdminContext, tier: RemoteTier, *, is_retired: bool = False) -> Reservation:

@@ -10,12 +10,14 @@ import asyncio
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.features import PROBE_NAME
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.remotes import Remotes
@@ -76,23 +78,50 @@ async def is_reserved_in(
     return any([await read_first_page(opened, prefix=prefix, after="") for prefix in reservation.prefixes])
 
 
-async def find_local_files(reservation: Reservation, local: RemoteBucket, remotes: Remotes) -> list[RemoteObject]:
-    """Returns a few of the owner's files if its remote leads back to this local bucket, and otherwise none.
+async def find_local_owner(
+    reservation: Reservation, local: RemoteBucket, remotes: Remotes, *, ignores_imported: bool = False
+) -> Reservation | None:
+    """Returns the reservation if the owner's remote leads back to this local bucket, and the owner has files there.
 
     The bucket may hold a mere copy of them, so the owner's remote is asked for one. If it does not answer, the files
-    count as the owner's, provided that one is named as the owner names its files.
+    count as the owner's, provided that one is named as the owner names its files. The result's `owner` then says so.
+    An imported version has the time and metadata of its original, so only its origin shows that it is a copy.
     """
     if reservation.bucket != local.name:
-        return []
+        return None
     pages = [await read_first_page(local, prefix=prefix, after="") for prefix in reservation.prefixes]
     files = [file for page in pages if page and (file := await local.find(page[0].key))]
-    with suppress(DwError, TimeoutError):
+    if all(ignores_imported and file.headers.origin is not None for file in files):
+        return None
+    try:
         async with asyncio.timeout(PROBE_SECONDS):
             for ours in files:
                 theirs = await (await remotes.bucket(reservation.remote, reservation.bucket)).find(ours.key)
                 if _is_same_write(ours, await local.find(ours.key)):  # the owner has not changed it meanwhile
-                    return files if _is_same_write(ours, theirs) else []
-    return files if any(re.match(reservation.key_pattern, file.key) for page in pages for file in page) else []
+                    return reservation if _is_same_write(ours, theirs) else None
+    except (DwError, TimeoutError):
+        owner = f"{reservation.owner} (or a copy of it: remote {reservation.remote} did not answer)"
+        reservation = replace(reservation, owner=owner)
+    is_typical = any(re.match(reservation.key_pattern, file.key) for page in pages for file in page)
+    return reservation if is_typical else None
+
+
+async def shares_uploads(bucket: RemoteBucket, open_other: Callable[[], Awaitable[RemoteBucket]], prefix: str) -> bool:
+    """Returns whether the other bucket knows an empty upload that is begun in this one. Raises only this one's errors.
+
+    That recognizes one bucket under two addresses even while it is empty. The upload is aborted.
+    """
+    key = f"{prefix}{PROBE_NAME}{0:016x}"
+    upload = await bucket.begin_upload(key)
+    try:
+        async with asyncio.timeout(PROBE_SECONDS):
+            _ = await (await open_other()).parts(key, upload)
+    except (DwError, TimeoutError):
+        return False
+    finally:
+        with suppress(DwError):  # credentials that may only write must not stop the caller
+            await bucket.abort_upload(key, upload)
+    return True
 
 
 def _is_same_write(first: RemoteObject, second: RemoteObject | None) -> bool:

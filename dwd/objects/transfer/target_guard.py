@@ -17,10 +17,9 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing, suppress
 from functools import partial
 
-from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
-from dwd.objects.s3client.core.features import PROBE_NAME
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView
 from dwd.objects.transfer.core.target_history import read_mark
@@ -32,10 +31,11 @@ from dwd.objects.transfer.reservations import (
     OVERLAP,
     PROBE_SECONDS,
     Reservation,
-    find_local_files,
+    find_local_owner,
     is_reserved_in,
     is_same_server,
     make_overlap_error,
+    shares_uploads,
 )
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
@@ -104,21 +104,18 @@ class TargetGuard:
         }
 
     async def _find_reservations(self, spec: MirrorSpec) -> list[Reservation]:
-        return [
-            reservation
-            for reservation in await self._list_reservations()
-            if reservation.overlaps(spec.between.prefix) and await self._is_in_target(reservation, spec)
-        ]
+        nearby = [one for one in await self._list_reservations() if one.overlaps(spec.between.prefix)]
+        return [found for reservation in nearby if (found := await self._find_in_target(reservation, spec))]
 
-    async def _is_in_target(self, reservation: Reservation, spec: MirrorSpec) -> bool:
+    async def _find_in_target(self, reservation: Reservation, spec: MirrorSpec) -> Reservation | None:
         between = spec.between
         if spec.outward:
-            return await is_reserved_in(reservation, between.remote, between.there, self._view, self._remotes)
+            is_there = await is_reserved_in(reservation, between.remote, between.there, self._view, self._remotes)
+            return reservation if is_there else None
         if reservation.bucket == between.there and is_same_server(self._view, reservation.remote, between.remote):
-            return False  # it is in the source, of which the target holds a copy
-        files = await find_local_files(reservation, await self._places.here(between), self._remotes)
-        # An imported version has the time and metadata of its original, so only its origin shows that it is a copy.
-        return any(not spec.versions or file.headers.origin is None for file in files)
+            return None  # it is in the source, of which the target holds a copy
+        local = await self._places.here(between)
+        return await find_local_owner(reservation, local, self._remotes, ignores_imported=spec.versions)
 
     async def _find_earlier_mirrors(self, spec: MirrorSpec, job: JobId | None) -> list[Mirror]:
         """Returns the mirrors before `job` that copy another source to the same keys.
@@ -157,16 +154,18 @@ class TargetGuard:
     async def _has_same_objects(self, spec: MirrorSpec, other: MirrorSpec, prefix: str, *, may_write: bool) -> bool:
         """Returns whether the targets of two outward mirrors list the same writes, and so are one bucket.
 
-        An empty target proves nothing. If the other mirror's remote does not answer, its copies are looked for instead.
-        Mirrors of one source can make the same writes to two servers within a second, so they need more proof. That
+        If the other mirror's remote does not answer, its copies are looked for instead. An empty target needs other
+        proof, and so do mirrors of one source, which can make the same writes to two servers within a second. That
         takes a write, which a plan leaves to the mirror's first pass.
         """
-        target = await self._places.there(spec.between)
+        target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
         if not (before := await _list_writes(target, prefix)):
+            with suppress(PermissionDenied, InvalidArgument):  # a mirror of small objects needs no multipart uploads
+                return may_write and await shares_uploads(target, open_other, prefix)
             return False
         try:
             async with asyncio.timeout(PROBE_SECONDS):
-                theirs = await _list_writes(await self._places.there(other.between), prefix)
+                theirs = await _list_writes(await open_other(), prefix)
         except (DwError, TimeoutError):
             return spec.between.here != other.between.here and await self._has_copies_of(other, target, prefix)
         unchanged = before & await _list_writes(target, prefix)
@@ -174,22 +173,8 @@ class TargetGuard:
         if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
             return False
         return spec.between.here != other.between.here or (
-            may_write and await self._shares_uploads(other, target, prefix)
+            may_write and await shares_uploads(target, open_other, prefix)
         )
-
-    async def _shares_uploads(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
-        """Returns whether the other mirror's target knows an empty upload that is begun in this one, and aborted."""
-        key = f"{prefix}{PROBE_NAME}{0:016x}"
-        upload = await target.begin_upload(key)
-        try:
-            async with asyncio.timeout(PROBE_SECONDS):
-                _ = await (await self._places.there(other.between)).parts(key, upload)
-        except (DwError, TimeoutError):
-            return False
-        finally:
-            with suppress(DwError):  # credentials that may only write must not stop the mirror
-                await target.abort_upload(key, upload)
-        return True
 
     async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
         """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""
@@ -223,7 +208,7 @@ def check_against_mirrors(view: ControlView, wanted: Reservation, location: str)
 class _GuardedTarget(PrefixView):
     """A job's target, which lists no reserved key, and refuses to change the keys of others.
 
-    Earlier mirrors are looked for again after each listing. One under another address shows only once it has written.
+    Earlier mirrors are looked for again after each listing. One under another address may have been unreachable.
     """
 
     def __init__(

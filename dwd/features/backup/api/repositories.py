@@ -10,6 +10,7 @@ from typing import Any
 import grpc
 import structlog
 
+from dwd.api.admin.reservations import check_against_jobs
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.base.units import DAY_MS
@@ -17,7 +18,7 @@ from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
-from dwd.features.backup.catalogue.reservations import require_free_location
+from dwd.features.backup.catalogue.reservations import require_free_location, reserve_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance import registry
@@ -64,8 +65,10 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             identity=parse_identity(request.identity) if request.identity else None,
             take_over=request.take_over,
         )
-        if spec.identity is None:  # an existing repository is never refused: only once attached is it protected
+        if spec.identity is None:
             await require_free_location(self._context, spec.name, spec.location)
+        else:  # mirrors are no reason to refuse an existing repository, because they leave it alone once it is attached
+            await check_against_jobs(self._context, reserve_repo(spec.name, spec.location), spec.location)
         repository = await registry.add_repo(self._dr, spec, self._probe)
         _log.info("repository added", repo=spec.name, location=spec.location, taken_over=spec.take_over, by=spec.by)
         return await self._describe_repository(spec.name, repository)

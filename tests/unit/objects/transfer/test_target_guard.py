@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, Unavailable
+from dwd.base.errors import Conflict, PermissionDenied, Unavailable
 from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
@@ -120,7 +120,7 @@ async def test_outage_of_a_repository_does_not_reserve_ordinary_keys_in_a_bucket
     remotes = SimpleNamespace(bucket=AsyncMock(side_effect=Unavailable("remote.unreachable", "down")))
     guard = build_guard(sides, [reserve_repo("vault", "down:src")], remotes)
     pair = read_spec(ARGUMENTS | {"outward": "no", "here": "src"}).between
-    with pytest.raises(Conflict, match="repository vault") if own_file else nullcontext():
+    with pytest.raises(Conflict, match=r"repository vault.*down did not answer") if own_file else nullcontext():
         assert await guard.protect_import(pair, sides.near, versions=True) is sides.near
 
 
@@ -134,13 +134,16 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
     is_same = earlier_target.startswith("the same")
     written = sides.far if is_same else elsewhere.far
 
+    is_down = True
+
     async def open_remote(between):
-        if between.remote == "alias" and earlier_target.endswith("down"):
+        if between.remote == "alias" and is_down:
             raise Unavailable("remote.unreachable", "down")
         return written if between.remote == "alias" else sides.far
 
     sides.there = open_remote
     target = await build_guard(sides, []).protect(later, 2, sides.far)  # both targets are still empty
+    is_down = earlier_target.endswith("down")
     await fill(sides.near, {"theirs": b"1"})
     await copy(sides.near, written, "theirs")
     await fill(sides.far, {"stray": b""})
@@ -151,6 +154,26 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
     else:
         await target.delete(listed)
     assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else set())
+
+
+@pytest.mark.parametrize("earlier_target", ["the same", "another", "another, and uploads are denied"])
+async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty(monkeypatch, earlier_target):
+    sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
+    earlier, later = read_spec(ARGUMENTS | {"remote": "alias"}), read_spec(ARGUMENTS | {"here": "other"})
+    monkeypatch.setattr(
+        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+    )
+    is_same = earlier_target == "the same"
+
+    async def open_remote(between):
+        return elsewhere.far if between.remote == "alias" and not is_same else sides.far
+
+    sides.there = open_remote
+    if earlier_target.endswith("denied"):
+        sides.far.begin_upload = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied"))
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
+        await fill(await build_guard(sides, []).protect(later, 2, sides.far), {"ours": b""})
+    assert set(await held(sides.far)) == (set() if is_same else {"ours"})
 
 
 def test_single_key_overlaps_its_prefixes_but_no_longer_key():
@@ -218,7 +241,7 @@ async def test_later_mirror_pauses_and_alerts_in_the_pass_that_reveals_the_overl
         assert site.status().following.in_step_ms == 0
     for words in ("overlaps the data of mirror j0", "`dwctl job cancel j0`", "`dwctl job resume j1`"):
         assert words in site.status().describe_pause()
-    assert list(await held(site.target)) == ["theirs" if first_writer == "earlier" else "ours"]
+    assert list(await held(site.target)) == (["theirs"] if first_writer == "earlier" else [])
 
     earlier.clear()
     site.restart()

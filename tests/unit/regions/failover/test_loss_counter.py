@@ -47,7 +47,7 @@ async def paused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 @pytest.fixture
 async def fenced(paused: World) -> World:
-    """eu is fenced, and has yet to count its writes of one byte to LOST."""
+    """The region eu is fenced, and has yet to count its writes of one byte to LOST."""
     for key in LOST:
         await paused.sites[0].put(key, b"x")
     await fence(paused)
