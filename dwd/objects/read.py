@@ -7,8 +7,8 @@ one small span at a time. While a reader waits for a hung device, other readers 
 
 Each step has a deadline but the whole read has none, so slow clients can read large objects. Transient failures are
 retried, because a partly sent response cannot be replaced by an error. An error can still be sent at the first block,
-so that block fails at once if its nodes are known to be down. The location of an unreadable block is looked up again,
-because repair or re-encoding may have moved the block during the read.
+so that block fails at once if its nodes are known to be down. Any block does if its disks have failed. The location of
+an unreadable block is looked up again, because repair or re-encoding may have moved the block during the read.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.blocks import Owner
-from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, InvalidArgument, Unavailable
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import LogIndex
 from dwd.base.units import KIB
 from dwd.blocks.members import read_member
 from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.registry import Pin
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.blocks.reader import KNOWN_DOWN
+from dwd.blocks.reader import KNOWN_DOWN, KNOWN_LOST
 from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
@@ -334,7 +334,7 @@ class Reader:
                 try:
                     return await step()
                 except (Busy, DeadlineExceeded, Unavailable) as error:
-                    if error.code == AWAY:
+                    if _is_final(error):
                         raise
                 await asyncio.sleep(AGAIN_SECONDS_MAX)
         return await step()
@@ -396,9 +396,7 @@ class Reader:
                     placed = self._last_moved = moved
                     continue
                 is_first = placed.offset <= self._range.start
-                is_fatal = (
-                    isinstance(error, Corrupt) or error.code == AWAY or (is_first and error.fields.get(KNOWN_DOWN))
-                )
+                is_fatal = _is_final(error) or (is_first and error.fields.get(KNOWN_DOWN))
                 if is_fatal or self._context.clock.monotonic() + pause >= deadline:
                     raise
             await asyncio.sleep(pause)
@@ -406,6 +404,11 @@ class Reader:
 
     def _compute_step_deadline(self) -> float:
         return self._context.clock.monotonic() + STEP_SECONDS
+
+
+def _is_final(error: DwError) -> bool:
+    """Returns whether waiting for a node or a network would not make the block readable."""
+    return isinstance(error, Corrupt) or error.code == AWAY or bool(error.fields.get(KNOWN_LOST))
 
 
 def _join_pieces(pieces: Sequence[memoryview]) -> Buffer:

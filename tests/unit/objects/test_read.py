@@ -158,6 +158,23 @@ async def test_only_the_first_block_fails_at_once_when_its_nodes_are_known_to_be
     assert len(refused) > 1
 
 
+async def test_later_block_fails_at_once_when_it_is_known_to_be_lost(
+    node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reading, seen = type(node.shelf).read, []
+
+    async def read(shelf: Any, block: Any, **named: Any) -> Any:
+        seen.append(block)
+        if block != seen[0] and seen.count(block) == 1:  # a second attempt would succeed
+            raise Unavailable("blocks.unreadable", "", known_down=True, known_lost=True)
+        return await reading(shelf, block, **named)
+
+    monkeypatch.setattr(type(node.shelf), "read", read)
+    reader = await node.service.open(ADMIN, "bkt", "k", deadline=soon())
+    with pytest.raises(Unavailable):
+        _ = [piece async for piece in reader.chunks()]
+
+
 async def test_reading_goes_on_when_the_deadline_of_opening_has_passed(
     node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
