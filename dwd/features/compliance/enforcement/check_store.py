@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from dwd.base.clock import Clock
 from dwd.base.formats.compliance import CheckId, Scope
@@ -50,7 +50,9 @@ ENTRIES_KEPT = 2_000
 Only a change adds an entry, and the audit log keeps all changes for its whole retention.
 """
 ALL_ENTRIES_KEPT = RECORDS_MAX // 2
-"""The most history entries of all scopes. Once the control group is full, it refuses new alerts and backups."""
+"""The most history entries of all enabled scopes. A full control group refuses new alerts and backups."""
+DISABLED_ENTRIES_KEPT = RECORDS_MAX // 8
+"""The same for all scopes that are no longer enabled. Each keeps at least the entry that ends its history."""
 CLUSTER = "*"
 
 
@@ -99,9 +101,24 @@ class CheckStore:
         await self.find(scope)
 
     async def trim(self, scope: Scope) -> None:
-        """Deletes the scope's oldest entries. A gap takes their place, because they may have shown a violation."""
-        folder, scopes = scope_record_prefix(scope), len(get_enabled_frameworks(self._meta.view).scopes)
-        kept = min(ENTRIES_KEPT, ALL_ENTRIES_KEPT // max(1, scopes))
+        """Deletes the oldest entries of an enabled scope."""
+        scopes = len(get_enabled_frameworks(self._meta.view).scopes)
+        await self._trim_folder(scope_record_prefix(scope), min(ENTRIES_KEPT, ALL_ENTRIES_KEPT // max(1, scopes)))
+
+    async def trim_disabled(self, enabled: Collection[Scope]) -> None:
+        """Deletes the oldest entries of all other scopes."""
+        skipped, counts = set(map(scope_record_prefix, enabled)), Counter[str]()
+        async for record in self._entries.each():
+            if record.value.at_ms and (folder := _get_folder(record)) not in skipped:
+                counts[folder] += 1
+            await asyncio.sleep(0)
+        kept = max(1, DISABLED_ENTRIES_KEPT // max(1, len(counts)))
+        for folder in counts if counts.total() > DISABLED_ENTRIES_KEPT else ():
+            if counts[folder] > kept:
+                await self._trim_folder(folder, kept)
+
+    async def _trim_folder(self, folder: str, kept: int) -> None:
+        """Deletes all but the newest entries. A gap takes their place, because they may have shown a violation."""
         names = [record.name async for record in self._entries.each(folder) if record.value.at_ms]
         if len(names) > kept:
             await self._entries.put(folder + zero_padded_name(0), Entry(at_ms=0, gap=True))
@@ -158,7 +175,7 @@ class CheckStore:
         counts, oldest = Counter[str](), dict[str, int]()
         for prefix in _prefixes(scope):
             async for record in self._entries.each(prefix):
-                line = timelines[folder := record.name.rpartition("/")[0] + "/"]
+                line = timelines[folder := _get_folder(record)]
                 counts[folder] += 1
                 oldest.setdefault(folder, record.value.at_ms)
                 if record.value.at_ms <= from_ms:
@@ -177,6 +194,10 @@ class CheckStore:
 
 def scope_record_prefix(scope: Scope) -> str:
     return f"{scope.framework}/{scope.bucket or CLUSTER}/"
+
+
+def _get_folder(record: Kept[Entry]) -> str:
+    return record.name.rpartition("/")[0] + "/"
 
 
 def _prefixes(scope: Scope) -> tuple[str, ...]:

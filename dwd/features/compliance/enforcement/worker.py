@@ -85,6 +85,7 @@ class ComplianceWorker:
             await self._sessions.sweep()
             for scope in self._left:
                 await self._assessor.store.trim(scope)
+            await self._assessor.store.trim_disabled(self._left)
 
 
 def _count_violations(status: ScopeStatus) -> int:

@@ -103,6 +103,25 @@ async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_sa
     assert [(one.state, one.gap) for one in spans[CheckId.TLS]] == [(State.NOT_ASSESSED, True)]
 
 
+@pytest.mark.parametrize(("limit", "shows_violation"), [(5, True), (4, False)])
+async def test_history_of_a_disabled_scope_is_trimmed_too(
+    clinic: Clinic, monkeypatch: pytest.MonkeyPatch, limit: int, shows_violation: bool
+) -> None:
+    monkeypatch.setattr(check_store, "DISABLED_ENTRIES_KEPT", limit)
+    assessor, rounds = clinic.assessing({CheckId.TLS: (check := Told())})
+    await clinic.enable(Scope(framework=PHI.framework, bucket="lobby"))
+    await clinic.enable()
+    began = clinic.clock.unix_ms()
+    for check.finding in (BROKEN, None, BROKEN, None):
+        await assessor.assess(PHI)
+        clinic.clock.advance(1)
+    await clinic.set(SWITCH, "")
+    await assessor.close(PHI)
+    await rounds.work()
+    (span,) = (await assessor.store.read_periods(PHI, from_ms=began, to_ms=began + 1_000))[CheckId.TLS]
+    assert (span.state, span.gap) == ((State.VIOLATED, False) if shows_violation else (State.NOT_ASSESSED, True))
+
+
 async def test_ledger_tells_since_when_a_scope_is_enabled_without_a_break(clinic: Clinic) -> None:
     assessor, _ = clinic.assessing({CheckId.TLS: (check := Told())})
     await clinic.enable()
