@@ -79,8 +79,10 @@ def halted(cluster: Cluster, *words: str) -> str:
 
 
 def test_every_shipped_runbook_is_executed_here(books: dict[str, str]) -> None:
-    assert [name for name in books if f'books["{name}"]' not in Path(__file__).read_text()] == ["leaked-key"]
-    assert '"runbook", "run", "leaked-key"' in Path(__file__).with_name("test_undo.py").read_text()
+    elsewhere = {"damaged-objects": "test_damaged_objects.py", "leaked-key": "test_undo.py"}
+    assert {name for name in books if f'books["{name}"]' not in Path(__file__).read_text()} == set(elsewhere)
+    for name, file in elsewhere.items():
+        assert f'"runbook", "run", "{name}"' in Path(__file__).with_name(file).read_text()
 
 
 def test_one_node_is_looked_after(books: dict[str, str], tmp_path: Path) -> None:
