@@ -171,7 +171,8 @@ _BY_REASON = {
         shard.bundles.read.answer SKIPS bundles
         shard.read_blocks.count_blocks_on_devices SORTS blocks
         shard.read_blocks.list_blocks_after SORTS blocks
-        shard.replication.anti_entropy.run_query SORTS entries
+        shard.replication.anti_entropy._read_key_entries SKIPS debts
+        shard.replication.anti_entropy._read_key_entries SKIPS entries
         shard.trash.drop._select_by_key SKIPS trash
     """,
 }

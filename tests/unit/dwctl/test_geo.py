@@ -20,10 +20,11 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.units import DAY_MS
+from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.shard.replication import anti_entropy as survey
-from dwd.meta.core.shard.replication.queries import SurveyPending
+from dwd.meta.core.shard.replication.queries import SurveyKey, SurveyPending
 from dwd.net.rpc.guard import bind_caller
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
@@ -88,6 +89,22 @@ async def test_status_and_lag_tell_what_waits_when_a_link_is_cut(world: World, g
     await world.converge()
     assert (await geo(eu, "status", "--check")).code == 0
     assert "arrived" in (await geo(eu, "lag", BUCKET, "k")).out
+
+
+async def test_page_of_a_key_begins_with_an_old_version_that_waits(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(survey, "PAGE_ROWS", 2)
+    eu, us = world.sites
+    await eu.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=soon())
+    await world.converge()
+    versions = [await eu.put("k", bytes(size)) for size in range(1, 6)]
+    await world.converge()
+    world.wires.cut("eu", "us")
+    await eu.objects.delete_version(USER, BUCKET, "k", versions[0].version, deadline=soon())
+    query = SurveyKey(bucket=BUCKET, region=us.region.number, key="k")
+    page = await eu.meta.read_key(BUCKET, "k", query, deadline=soon())
+    assert ([(seen.deleted, seen.size) for seen in page.sightings], page.more) == ([(True, 0), (False, 5)], True)
 
 
 async def test_checks_do_not_pass_where_nothing_is_replicated_any_more(world: World, geo: Geo) -> None:

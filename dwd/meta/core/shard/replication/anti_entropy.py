@@ -63,13 +63,7 @@ def run_query(reader: Reader, query: SurveyQuery) -> object:
         case SurveyLeaves():
             return _build_page(reader, query, _read_leaf_entries(reader, query))
         case SurveyKey():
-            key = query.key.encode()
-            statement = f"{_SIGHTINGS} AND e.key = ?4 ORDER BY delivery DESC, e.slot DESC LIMIT ?5"
-            return _build_page(
-                reader,
-                query,
-                list(reader.rows(statement, (query.bucket, query.region, leaf_of(key), key, PAGE_ROWS + 1))),
-            )
+            return _build_page(reader, query, _read_key_entries(reader, query))
         case SurveyFailures():
             return _build_page(reader, query, _read_failed_deliveries(reader, query))
         case SurveyPending():
@@ -120,6 +114,25 @@ def _read_leaf_entries(reader: Reader, query: SurveyLeaves) -> list[Row]:
             start = max(after, (leaf, b"", 0))
             rows += reader.rows(statement, (query.bucket, query.region, *start, PAGE_ROWS + 1 - len(rows)))
     return rows
+
+
+def _read_key_entries(reader: Reader, query: SurveyKey) -> list[Row]:
+    """Reads the newest entries of each delivery status. Sorting the key's whole history would take much longer."""
+    bucket, region, key, limit = query.bucket, query.region, query.key.encode(), PAGE_ROWS + 1
+    feed = reader.row("SELECT cursor, sifted FROM feeds WHERE bucket = ? AND region = ?", (bucket, region)) or (0, 0)
+    own = "SELECT slot FROM entries WHERE bucket = ? AND leaf = ? AND key = ?"
+    unsent = f"{own} AND +changed > ? AND (changed <= ? OR source != ?) ORDER BY slot DESC LIMIT ?"
+    queued = (
+        "SELECT slot FROM debts WHERE bucket = ? AND key = ? AND +region = ? AND parked = ? ORDER BY slot DESC LIMIT ?"
+    )
+    names = {
+        *reader.rows(f"{own} ORDER BY slot DESC LIMIT ?", (bucket, leaf_of(key), key, limit)),
+        *reader.rows(unsent, (bucket, leaf_of(key), key, *feed, region, limit)),
+        *(row for parked in (0, 1) for row in reader.rows(queued, (bucket, key, region, parked, limit))),
+    }
+    statement = f"{_SIGHTINGS} AND e.key = ?4 AND e.slot = ?5"
+    rows = (reader.row(statement, (bucket, region, leaf_of(key), key, name)) for (name,) in names)
+    return sorted(filter(None, rows), key=lambda row: (row[-1], row[1]), reverse=True)
 
 
 def _read_failed_deliveries(reader: Reader, query: SurveyFailures) -> list[Row]:
