@@ -5,7 +5,7 @@
 Each case seeds a store of one node, uses the feature and tries one past the limit. Its figure is the longest time for
 which the event loop ran without a turn for timers, in processor time. Cases that do not disturb each other share a
 store. After them, the daemon's processor time is compared with that of an empty store, which runs at the same time.
-If the store has a backup policy, so has the empty one.
+If the store has a backup policy, so has the empty one. The daily passes count as rest, and pause during the requests.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ REST_MORE_MS_MAX = 20
 ROUNDS, REQUESTS = 7, 30
 BODY = bytes(4096)
 REST_SECONDS, SETTLE_SECONDS_MAX = 8, 30
+DAILY_PASSES = ("meta.scan", "objects.lifecycle")
 
 
 @contextmanager
@@ -90,6 +91,16 @@ def compare_requests(store: Store, empty: Store, send: Callable[[Store], object]
     return statistics.median(measure(store) / measure(empty) for _ in range(ROUNDS))
 
 
+@contextmanager
+def pause_daily_passes(store: Store) -> Iterator[None]:
+    """Keeps their processor time from being counted a second time, as that of the requests."""
+    for worker in DAILY_PASSES:
+        store.dwctl("worker", "set", worker, "--pause")
+    yield
+    for worker in DAILY_PASSES:
+        store.dwctl("worker", "set", worker, "--resume")
+
+
 def compare(name: str, store: Store, empty: Store) -> list[str]:
     """Returns the store's row of the table. It first lets the work that the cases caused come to an end."""
     with store.watch_loop(), empty.watch_loop():
@@ -99,8 +110,9 @@ def compare(name: str, store: Store, empty: Store) -> list[str]:
             if rest_ms - empty_ms < REST_MORE_MS_MAX:
                 break
     rest_ms, empty_ms = measure_rest_ms(store, empty, store.scale(REST_SECONDS, 3))
-    put = compare_requests(store, empty, lambda to: to.s3.put_object(Bucket=UNRELATED, Key="key", Body=BODY))
-    get = compare_requests(store, empty, lambda to: to.s3.get_object(Bucket=UNRELATED, Key="key")["Body"].read())
+    with pause_daily_passes(store), pause_daily_passes(empty):
+        put = compare_requests(store, empty, lambda to: to.s3.put_object(Bucket=UNRELATED, Key="key", Body=BODY))
+        get = compare_requests(store, empty, lambda to: to.s3.get_object(Bucket=UNRELATED, Key="key")["Body"].read())
     ratios = [judged(ratio, most=RATIO_MAX) for ratio in (put, get)]
     rest = [f"{rest_ms / empty_ms:.1f}", judged(rest_ms - empty_ms, most=REST_MORE_MS_MAX, digits=0)]
     return [name, *ratios, *rest, report_holds(store)]
