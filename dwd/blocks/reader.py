@@ -47,6 +47,10 @@ wait for the block to become readable.
 """
 KNOWN_LOST = "known_lost"
 """The name of another Boolean field in that error. It is true if the return of every absent node would not help."""
+LONG_LOST = "long_lost"
+"""The name of a third such field. Unlike KNOWN_LOST, it expects a device back that has only just failed."""
+RETURN_MS = 300_000
+"""How long a failed device may take to return by itself, as after a restart of its process or a hung disk."""
 
 _DEGRADED = metrics.counter(
     "dwd.blocks.reads.degraded",
@@ -405,13 +409,17 @@ class _BlockRead:
             ),
             block=self.block.block.hex(),
             known_down=up < self.profile.data,
-            known_lost=self._count_surviving_fragments() < self.profile.data,
+            known_lost=self._count_surviving_fragments(math.inf) < self.profile.data,
+            long_lost=self._count_surviving_fragments(self.reader.clock.unix_ms() - RETURN_MS) < self.profile.data,
         )
 
-    def _count_surviving_fragments(self) -> int:
-        """Counts the fragments that may be intact."""
-        views = self.reader.topology.devices().values()
-        gone = {view.device for view in views if view.health is DeviceHealth.LOST or view.has_failed}
+    def _count_surviving_fragments(self, failed_before_ms: float) -> int:
+        """Counts the fragments that may be intact. Those on a device that failed before this time are not."""
+        gone = {
+            view.device
+            for view in self.reader.topology.devices().values()
+            if view.health is DeviceHealth.LOST or (view.has_failed and view.down_since_ms < failed_before_ms)
+        }
         return sum(index not in self._unusable and device not in gone for index, device in self._where.items())
 
 

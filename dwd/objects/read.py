@@ -7,7 +7,7 @@ one small span at a time. While a reader waits for a hung device, other readers 
 
 Each step has a deadline but the whole read has none, so slow clients can read large objects. Transient failures are
 retried, because a partly sent response cannot be replaced by an error. An error can still be sent at the first block,
-so that block fails at once if its nodes are known to be down. Any block does if its disks have failed. The location of
+so that block fails at once if its nodes are known to be down. Any block does if it has long been lost. The location of
 an unreadable block is looked up again, because repair or re-encoding may have moved the block during the read.
 """
 
@@ -30,7 +30,7 @@ from dwd.blocks.members import read_member
 from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.registry import Pin
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.blocks.reader import KNOWN_DOWN, KNOWN_LOST
+from dwd.blocks.reader import KNOWN_DOWN, LONG_LOST
 from dwd.blocks.remote_tiers import AWAY
 from dwd.meta.core.shard.queries import GetBlocks, GetObject, GetPartBounds, HeadObject, ObjectAnswer, PartBounds
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
@@ -407,8 +407,8 @@ class Reader:
 
 
 def _is_final(error: DwError) -> bool:
-    """Returns whether waiting for a node or a network would not make the block readable."""
-    return isinstance(error, Corrupt) or error.code == AWAY or bool(error.fields.get(KNOWN_LOST))
+    """Returns whether waiting for a node, a device or a network would not make the block readable."""
+    return isinstance(error, Corrupt) or error.code == AWAY or bool(error.fields.get(LONG_LOST))
 
 
 def _join_pieces(pieces: Sequence[memoryview]) -> Buffer:

@@ -17,7 +17,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import KNOWN_LOST
+from dwd.blocks.reader import KNOWN_LOST, LONG_LOST, RETURN_MS
 from tests.support.blocks.fragments import OWNER, put
 from tests.support.fakes.memory_blocks import MemoryCluster
 
@@ -155,7 +155,7 @@ async def test_the_read_fails_typed_when_more_is_damaged_than_survived(tmp_path:
             await get(cluster, block)
 
 
-@pytest.mark.parametrize("third", ["away", "retired", "failed", "marked missing", "corrupt"])
+@pytest.mark.parametrize("third", ["away", "retired", "failed", "just failed", "marked missing", "corrupt"])
 async def test_a_failed_read_tells_a_lost_block_from_one_that_is_away(tmp_path: Path, third: str) -> None:
     async with MemoryCluster(tmp_path) as cluster:
         block = await put(cluster, BIG)
@@ -168,16 +168,19 @@ async def test_a_failed_read_tells_a_lost_block_from_one_that_is_away(tmp_path: 
             flip(holder(cluster, block, 2), block, 2, 0)
         elif third == "marked missing":
             block = replace(block, missing=(2,))
-        elif third == "failed":
+        elif third.endswith("failed"):
             await holder(cluster, block, 2).close()
             views = cluster.topology.views
-            views[devices[2]] = replace(views[devices[2]], health=DeviceHealth.DOWN, has_failed=True)
+            since = cluster.stores[nodes[5]].reader.clock.unix_ms() - (0 if third == "just failed" else 2 * RETURN_MS)
+            failed = replace(views[devices[2]], health=DeviceHealth.DOWN, has_failed=True, down_since_ms=since)
+            views[devices[2]] = failed
         else:
             cluster.kill(nodes[2])
             cluster.topology.set_health(devices[2], DeviceHealth.LOST if third == "retired" else DeviceHealth.DOWN)
         with pytest.raises(Unavailable) as raised:
             await get(cluster, block, node=nodes[5])
         assert raised.value.fields[KNOWN_LOST] == (third != "away")
+        assert raised.value.fields[LONG_LOST] == (third not in {"away", "just failed"})
 
 
 async def test_stale_fragments_are_never_used_when_the_row_tells_another_story(tmp_path: Path) -> None:

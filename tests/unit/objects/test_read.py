@@ -143,7 +143,7 @@ async def test_only_the_first_block_fails_at_once_when_its_nodes_are_known_to_be
         seen.append(block)
         if block not in refused:
             refused.add(block)
-            raise Unavailable("blocks.unreadable", "", known_down=True)
+            raise Unavailable("blocks.unreadable", "", known_down=True, known_lost=True)
         return await reading(shelf, block, **named)
 
     async def whole() -> bytes:
@@ -158,7 +158,7 @@ async def test_only_the_first_block_fails_at_once_when_its_nodes_are_known_to_be
     assert len(refused) > 1
 
 
-async def test_later_block_fails_at_once_when_it_is_known_to_be_lost(
+async def test_later_block_fails_at_once_when_it_has_long_been_lost(
     node: ObjectNode, stored: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     reading, seen = type(node.shelf).read, []
@@ -166,7 +166,7 @@ async def test_later_block_fails_at_once_when_it_is_known_to_be_lost(
     async def read(shelf: Any, block: Any, **named: Any) -> Any:
         seen.append(block)
         if block != seen[0] and seen.count(block) == 1:  # a second attempt would succeed
-            raise Unavailable("blocks.unreadable", "", known_down=True, known_lost=True)
+            raise Unavailable("blocks.unreadable", "", known_down=True, known_lost=True, long_lost=True)
         return await reading(shelf, block, **named)
 
     monkeypatch.setattr(type(node.shelf), "read", read)
