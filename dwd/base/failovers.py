@@ -54,9 +54,9 @@ class Risk:
     is_exact: bool = False
     """Whether the count is complete, and was checked against what the target had received."""
     is_upper_bound: bool = False
-    """Whether the count is complete, but was not checked. Release 1.4 sets neither flag: its count may be too low."""
+    """Whether the count is complete, but may be too high. Release 1.4 sets neither flag: its count may be too low."""
     oldest_unix_ms: int = 0
-    """When the oldest of the writes was made, if the figures are exact and there is one."""
+    """When the oldest of the writes was made, if the source has compared them with the target's."""
 
     @property
     def basis(self) -> LossBasis:

@@ -22,7 +22,7 @@ from typing import ClassVar
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import region_of
 from dwd.base.errors import InvalidArgument
-from dwd.base.failovers import Failover, Risk
+from dwd.base.failovers import Failover, LossBasis, Risk
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp, stamp_ms
 from dwd.base.regions import Federation, Region
@@ -66,8 +66,8 @@ class _LostVersion:
     size: int
     first_ms: int
     last_ms: int
-    is_dated: bool
-    """Whether `first_ms` is the time of the first of these changes. Otherwise it is earlier."""
+    basis: LossBasis
+    """How far `first_ms` can be trusted. For an upper bound, the first change came at that time or later."""
 
 
 class LossCounter:
@@ -78,37 +78,40 @@ class LossCounter:
         links.serve(AskReceived, self._serve_received)
 
     async def count(self, federation: Federation, record: Failover) -> Risk:
-        """Returns the exact loss, or else an upper bound.
+        """Returns the loss. It is exact if the oldest change has a date, and no bucket exceeds REMEMBERED_MAX.
 
-        It is a bound if a bucket has lost more than REMEMBERED_MAX versions, or the oldest lost change has no date.
         Raises the errors of `read_pending_page` and `Links.ask`.
         """
         target = federation.charter.region_by_number(record.target)
         operations = size = newest_ms = 0
         oldest: _LostVersion | None = None
-        has_no_repeats = True
+        doubts: set[LossBasis] = set()
         async for row in self._meta.view.iter_buckets():
             if target not in self._meta.view.replication(row.name).peers(federation):
                 continue
             counted: set[bytes] = set()
             async for lost in self._iter_lost_versions(row.name, target, record):
+                if oldest is None or lost.first_ms < oldest.first_ms:
+                    oldest = lost
+                if lost.basis is LossBasis.ESTIMATE:  # it may be older than all others
+                    doubts.add(lost.basis)
                 if lost.write in counted:
                     continue
                 if len(counted) < REMEMBERED_MAX:
                     counted.add(lost.write)
                 else:
-                    has_no_repeats = False
+                    doubts.add(LossBasis.UPPER_BOUND)
                 operations, size, newest_ms = operations + 1, size + lost.size, max(newest_ms, lost.last_ms)
-                if oldest is None or lost.first_ms < oldest.first_ms:
-                    oldest = lost
-        oldest_ms, is_exact = (oldest.first_ms, has_no_repeats and oldest.is_dated) if oldest else (0, True)
+        oldest_ms = oldest.first_ms if oldest else 0
+        if oldest and oldest.basis is not LossBasis.EXACT:
+            doubts.add(oldest.basis)
         return Risk(
             operations=operations,
             bytes=size,
             rpo_ms=max(newest_ms - oldest_ms, 1) if operations else 0,
             is_measured=True,
-            is_exact=is_exact,
-            is_upper_bound=not is_exact,
+            is_exact=not doubts,
+            is_upper_bound=doubts == {LossBasis.UPPER_BOUND},
             oldest_unix_ms=oldest_ms,
         )
 
@@ -156,30 +159,44 @@ def _is_client_change(change: Sighting) -> bool:
 def _find_loss(
     change: Sighting, history: Sequence[SharedEntry], source: RegionId, received: Stamp
 ) -> _LostVersion | None:
-    """Returns what the target lacks of a version. `history` has its entry, and for a conflict record that of its key.
-
-    Only the last of several changes is stored. `since` dates the first, unless the version was being sent at the time.
-    All that is known then is that the first came after the change which the target has.
-    """
+    """Returns what the target lacks of a version. `history` has its entry, and for a conflict record its key's."""
     lost = [dot for dot in (change.dot, *change.edits) if region_of(dot) == source and dot > received]
     if not lost:
         return None
-    first, is_dated = min(lost), True
-    if change.dot in lost:
-        replaced = history[0].register.vector if history else ()
-        follows_loss = any(region_of(dot) == source and received < dot < change.dot for dot in replaced)
-    else:
-        follows_loss = any(stamp_ms(entry.since) < stamp_ms(first) for entry in history)
+    first, basis = min(lost), LossBasis.EXACT
+    stored = min((entry.since for entry in history), default=change.since)
+    own = next((entry.register for entry in history if entry.register.dot == change.dot), None)
+    if own is not None and change.dot in lost:
+        follows_loss = any(region_of(dot) == source and received < dot < first for dot in own.vector)
+    else:  # an edit does not say what it replaced
+        follows_loss = stamp_ms(min(stored, change.since)) < stamp_ms(first)
     if follows_loss:
-        is_dated = stamp_ms(received) < stamp_ms(change.since) and change.since < first
-        first = change.since if is_dated else min(first, received or min(entry.since for entry in history))
+        seen = (change.dot, *change.edits, *(own.vector if own else ()))
+        is_shared = any(dot > received and region_of(dot) not in {source, 0} for dot in seen)
+        first, basis = _date_first_loss(first, stored, change.since, received, is_shared=is_shared)
     return _LostVersion(
         write=_identify_write(change),
         size=change.size if change.dot in lost else 0,
         first_ms=stamp_ms(first),
         last_ms=stamp_ms(max(lost)),
-        is_dated=is_dated,
+        basis=basis,
     )
+
+
+def _date_first_loss(
+    last: Stamp, stored: Stamp, listed: Stamp, received: Stamp, *, is_shared: bool
+) -> tuple[Stamp, LossBasis]:
+    """Dates the first of a version's lost changes, of which only the last is stored.
+
+    `stored` is the time of the oldest change that some region has not acknowledged. The target may have that change,
+    or it may be another region's. A version that changes in the retry queue forgets that time. The queue's own time,
+    `listed`, can be too late.
+    """
+    if listed < stored or stored >= last:
+        return min(listed, last), LossBasis.ESTIMATE
+    if is_shared or stamp_ms(stored) <= stamp_ms(received):
+        return max(stored, received), LossBasis.UPPER_BOUND
+    return stored, LossBasis.EXACT
 
 
 def _identify_write(change: Sighting) -> bytes:

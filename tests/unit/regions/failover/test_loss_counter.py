@@ -15,8 +15,9 @@ from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.commands import BeginResharding
 from dwd.meta.core.control.rows import shard_key
 from dwd.meta.core.shard.replication import anti_entropy
+from dwd.meta.core.shard.replication.commands import AdvanceFeed
 from dwd.meta.core.shard.replication.queries import FindEntries, SurveyPending
-from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.regions.failover import loss_counter
 from dwd.regions.failover.auto_failover import AutoFailover
@@ -24,7 +25,7 @@ from dwd.regions.replication.receiver import find_entries
 from dwd.regions.replication.sender import Sender
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.support.fakes.regions import BUCKET, Site, World, federation
+from tests.support.fakes.regions import BUCKET, Site, World, federation, later
 from tests.support.fakes.waiting import until
 from tests.support.regions.failover import Run, charter, own
 
@@ -71,9 +72,24 @@ async def write_times(site: Site, key: str, count: int) -> list[int]:
     times = []
     for _ in range(count):
         await site.put(key, b"x")
-        entries = await find_entries(site.meta, BUCKET, [slot := Slot(key=key, name=NULL_VERSION)], deadline=soon())
-        times.append(stamp_ms(entries[slot].register.dot))
+        times.append(stamp_ms((await read_entry(site, key)).register.dot))
     return times
+
+
+async def read_entry(site: Site, key: str) -> SharedEntry:
+    slot = Slot(key=key, name=NULL_VERSION)
+    return (await find_entries(site.meta, BUCKET, [slot], deadline=soon()))[slot]
+
+
+async def pass_key(world: World, key: str, *, is_queued: bool = False) -> None:
+    """Moves eu's feed past the key, as the sender does after it has delivered or queued it."""
+    eu, us = world.sites
+    if not is_queued:
+        await send(eu, us, key)
+    ((cursor,),), entry = eu.rows(f"SELECT cursor FROM feeds WHERE bucket = '{BUCKET}'"), await read_entry(eu, key)
+    owed = (Debt(slot=entry.slot, changed=entry.changed),) if is_queued else ()
+    advance = AdvanceFeed(bucket=BUCKET, region=us.region.number, after=cursor, until=entry.changed, owed=owed)
+    await eu.meta.shard(SHARD, advance, deadline=soon())
 
 
 def disturb(site: Site, kind: type, action: Callable[[int], Awaitable[None]], patch: pytest.MonkeyPatch) -> list[Any]:
@@ -214,7 +230,33 @@ async def test_rpo_of_a_key_that_was_written_while_it_was_sent_is_never_too_shor
     if is_overwritten:
         await replicate_write(paused, "status")
     assert await count(paused) == (basis, 1, 1)
-    assert charter(us).failovers[0].risk.rpo_ms == (1 if lost == 1 else times[-1] - received)
+    assert charter(us).failovers[0].risk.oldest_unix_ms - (times[0] if lost == 1 else received) in {0, 1}
+
+
+@pytest.mark.parametrize("fate", ["in the feed", "queued", "queued, and written again"])
+async def test_rpo_begins_before_a_later_key_that_was_delivered(paused, fate):
+    eu, us = paused.sites
+    await eu.put("status", b"x")
+    await pass_key(paused, "status")
+    (first,) = await write_times(eu, "status", 1)
+    await later()
+    await eu.put("other", b"x")
+    await eu.put("status", b"x")
+    await pass_key(paused, "other")
+    if fate != "in the feed":
+        await pass_key(paused, "status", is_queued=True)
+    if is_again := fate.endswith("again"):
+        await eu.put("status", b"x")
+    await fence(paused)
+    assert await count(paused) == (LossBasis.ESTIMATE if is_again else LossBasis.EXACT, 1, 1)
+    assert is_again or abs(charter(us).failovers[0].risk.oldest_unix_ms - first) <= 1
+
+
+async def test_rpo_that_may_begin_with_the_write_of_another_region_is_an_upper_bound(paused):
+    await replicate_write(paused, "status")
+    await write_times(paused.sites[0], "status", 2)
+    await fence(paused)
+    assert await count(paused) == (LossBasis.UPPER_BOUND, 1, 1)
 
 
 async def test_write_that_the_source_had_received_does_not_extend_the_rpo(paused):
