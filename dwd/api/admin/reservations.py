@@ -6,6 +6,7 @@ from functools import partial
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import RESERVATIONS
+from dwd.base.errors import DwError
 from dwd.base.ids import job_name
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, is_remote_tier, parse_remote_tier
@@ -62,7 +63,13 @@ async def check_against_jobs(context: AdminContext, wanted: Reservation, locatio
         if changes is None or changes[0] not in {"", wanted.bucket} or not wanted.overlaps(changes[1]):
             continue
         local, probed = OwnBucket(context.objects, context.clock, wanted.bucket), wanted.prefixes[0]
-        if await shares_uploads(local, partial(context.remotes.bucket, wanted.remote, wanted.bucket), probed):
+        try:
+            is_local = await shares_uploads(
+                local, partial(context.remotes.bucket, wanted.remote, wanted.bucket), probed
+            )
+        except DwError:  # if the location is this bucket, the caller's own test write fails too
+            is_local = False
+        if is_local:
             name = job_name(row.job)
             hint = f"wait for that job to end, or cancel it: `dwctl job cancel {name}`"
             raise make_overlap_error(location, f"job {name} ({row.kind})", hint=hint)

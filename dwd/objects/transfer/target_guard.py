@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing, suppress
 from functools import partial
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
@@ -43,6 +43,7 @@ from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 _LAST_CHARACTER = "~"
 """No owner of a reservation uses a greater character in its own part of a key."""
 _MARK_SAMPLES = 8
+_PAIRS_MAX = 1_000
 
 _Sources = Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]]
 """The prefix of each earlier mirror to a target, and a function that opens its source."""
@@ -60,6 +61,8 @@ class TargetGuard:
         list_reservations: Callable[[], Awaitable[Sequence[Reservation]]],
     ) -> None:
         self._view, self._places, self._remotes, self._list_reservations = view, places, remotes, list_reservations
+        self._apart: set[tuple[str, ...]] = set()
+        """Bucket names, each with two addresses that do not show each other's uploads."""
 
     async def check(self, spec: MirrorSpec) -> list[str]:
         """Returns the plan's warnings about a new mirror's target. Raises Conflict remote.overlap."""
@@ -158,23 +161,42 @@ class TargetGuard:
         proof, and so do mirrors of one source, which can make the same writes to two servers within a second. That
         takes a write, which a plan leaves to the mirror's first pass.
         """
-        target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
-        if not (before := await _list_writes(target, prefix)):
-            with suppress(PermissionDenied, InvalidArgument):  # a mirror of small objects needs no multipart uploads
-                return may_write and await shares_uploads(target, open_other, prefix)
+        target = await self._places.there(spec.between)
+        if not (before := await _list_writes(target, prefix)) and not may_write:
             return False
         try:
             async with asyncio.timeout(PROBE_SECONDS):
-                theirs = await _list_writes(await open_other(), prefix)
+                theirs = await _list_writes(await self._places.there(other.between), prefix)
         except (DwError, TimeoutError):
-            return spec.between.here != other.between.here and await self._has_copies_of(other, target, prefix)
+            is_other_source = spec.between.here != other.between.here
+            return bool(before) and is_other_source and await self._has_copies_of(other, target, prefix)
+        if not before:
+            return not theirs and await self._shares_uploads(spec, other, prefix)
         unchanged = before & await _list_writes(target, prefix)
         last_key = max(theirs, default=("",))[0]
         if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
             return False
         return spec.between.here != other.between.here or (
-            may_write and await shares_uploads(target, open_other, prefix)
+            may_write and await self._shares_uploads(spec, other, prefix)
         )
+
+    async def _shares_uploads(self, spec: MirrorSpec, other: MirrorSpec, prefix: str) -> bool:
+        """Tests whether the two targets are one bucket. If not, it does not test again until an address changes."""
+        addresses = (self._view.remote(mirror.between.remote) for mirror in (spec, other))
+        pair = (spec.between.there, *(row.endpoint if row else "" for row in addresses))
+        if pair in self._apart:
+            return False
+        target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
+        try:
+            if await shares_uploads(target, open_other, prefix):
+                return True
+        except DwError as error:
+            if error.retryable:  # any other must not stop a mirror of small objects, which needs no multipart uploads
+                raise
+        if len(self._apart) >= _PAIRS_MAX:
+            self._apart.clear()
+        self._apart.add(pair)
+        return False
 
     async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
         """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, PermissionDenied, Unavailable
+from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
@@ -156,7 +156,7 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
     assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else set())
 
 
-@pytest.mark.parametrize("earlier_target", ["the same", "another", "another, and uploads are denied"])
+@pytest.mark.parametrize("earlier_target", ["the same", "another", "another, and uploads are refused"])
 async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty(monkeypatch, earlier_target):
     sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
     earlier, later = read_spec(ARGUMENTS | {"remote": "alias"}), read_spec(ARGUMENTS | {"here": "other"})
@@ -169,10 +169,11 @@ async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty
         return elsewhere.far if between.remote == "alias" and not is_same else sides.far
 
     sides.there = open_remote
-    if earlier_target.endswith("denied"):
-        sides.far.begin_upload = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied"))
+    refusal = DwError("remote.refused", "MethodNotAllowed") if earlier_target.endswith("refused") else None
+    sides.far.begin_upload, guard = AsyncMock(wraps=sides.far.begin_upload, side_effect=refusal), build_guard(sides, [])
     with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
-        await fill(await build_guard(sides, []).protect(later, 2, sides.far), {"ours": b""})
+        await fill(await guard.protect(later, 2, sides.far), {"ours": b""})
+    sides.far.begin_upload.assert_awaited_once()
     assert set(await held(sides.far)) == (set() if is_same else {"ours"})
 
 
