@@ -72,13 +72,12 @@ def load_sections() -> list[Section]:
 
 
 def read_rows() -> dict[str, list[str]]:
-    """Returns the first column of each table of sizes, by its heading. It omits rows marked as not tested."""
+    """Returns the first column of each table of sizes, by its heading."""
     sizes = LIMITS_PAGE.read_text().partition("\n## Sizes\n")[2].partition("\n## ")[0]
     rows = {}
     for table in sizes.split("\n### ")[1:]:
         heading, *lines = table.splitlines()
-        tested = (line for line in lines if line.startswith("|") and not line.endswith("| Not tested |"))
-        items = [_LINK.sub(r"\1", line.split("|")[1].strip()) for line in tested]
+        items = [_LINK.sub(r"\1", line.split("|")[1].strip()) for line in lines if line.startswith("|")]
         rows[heading] = items[2:]
     return rows
 

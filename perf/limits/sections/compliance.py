@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import io
+import os
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from dwd.base.formats import evidence_packages
 from dwd.base.formats.compliance import Framework, Scope, State
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.units import MIB
+from dwd.base.units import KIB, MIB
 from dwd.features.compliance.enforcement.check_store import HISTORY, scope_record_prefix
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
 from dwd.features.compliance.enforcement.core.history import Entry, Mark
@@ -21,6 +22,7 @@ from dwd.features.compliance.reports.package_writer import Member, member_from_b
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.records import zero_padded_name
+from perf.harness import seeding
 from perf.harness.federation import until
 from perf.limits import receiver
 from perf.limits.cases import Section, expect, expect_refusal
@@ -194,6 +196,22 @@ def framework_scopes(store: Store) -> str:
     checks = store.dwctl("compliance", "status", check=False)["checks"]
     expect("the assessed buckets", {check["bucket"] for check in checks} >= {*buckets})
     return f"{len(buckets)} scopes, one with 500 changes"
+
+
+@section.case("Complete disposal certificate", store="disposal")
+def disposal(store: Store) -> str:
+    """Each object has a block of its own, and its class from a tag."""
+    count, size = store.scale(100_000, 1_000), 17 * KIB
+    store.s3.create_bucket(Bucket="disposed")
+    store.dwctl("compliance", "classify", "disposed", "confidential", "--tag", "kind=contract")
+    store.s3.put_object(Bucket="disposed", Key=f"model/{size}", Body=os.urandom(size), Tagging="kind=contract")
+    with store.stopped() as cluster:
+        asyncio.run(seeding.Seeder(cluster, "disposed").seed({size: range(count - 1)}))
+    store.dwctl("compliance", "dispose", "disposed", "--class", "confidential", "--reason", "expired", "--yes")
+    (certificate,) = store.dwctl("compliance", "certificate", "list")["disposals"]
+    expect("the certificate", (int(certificate["versions"]), certificate["complete"]), (count, True))
+    expect("what is left", store.s3.list_objects_v2(Bucket="disposed")["KeyCount"], 0)
+    return f"{count:,} blocks, selected by tag"
 
 
 @section.case("Evidence package")

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import os
 import tempfile
 import zipfile
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -25,6 +27,9 @@ from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core.values import Delivery, Head, State
 from dwd.features.alerting.engine.store import HEAD, MESSAGES, OPEN
 from dwd.features.metrics.recent import Sampler
+from dwd.features.slo.core.periods import add_months, calendar_month, month_at
+from dwd.features.slo.core.report import Report
+from dwd.features.slo.months import GRACE_SECONDS
 from dwd.meta.core.control.rows import Role
 from dwd.meta.records import zero_padded_name
 from dwd.net.pki.peers import Peer, PeerKind
@@ -121,6 +126,22 @@ def custom_slos(store: Store) -> str:
     return "40 objectives, each for a bucket"
 
 
+@section.case("SLO reports", store="monitoring")
+def slo_reports(store: Store) -> str:
+    """The newest of 61 reports is not sent yet. Sending it drops the oldest."""
+    now = SystemClock().unix_ms() // 1_000
+    months = [add_months(month_at(now - GRACE_SECONDS, "UTC"), -back) for back in range(62, 1, -1)]
+
+    def build(month: str) -> tuple[str, Report]:
+        period, is_sent = calendar_month(month, "UTC"), month != months[-1]
+        return f"slo.report/{month}", Report(cluster="dev", period=period, made=now, explanations=(), sent=is_sent)
+
+    with store.stopped() as cluster:
+        add_records(cluster, map(build, months))
+    until("60 are left", lambda: sorted(store.dwctl("slo", "report", "--list")["months"]) == months[1:], 400)
+    return "60 reports without objectives"
+
+
 @section.case("Open alerts")
 def open_alerts() -> str:
     rules = [replace(alert_cluster.DISK, name=f"Storm{number}") for number in range(4)]
@@ -206,11 +227,36 @@ def _open_stream(stack: ExitStack, visitor: Visitor) -> None:
         raise Refused(answer.read().decode())
 
 
+def _admit_users(store: Store) -> str:
+    """Opens the console to users, and returns its origin."""
+    if "[console]" not in (config := store.config.read_text()):
+        with store.stopped():
+            store.config.write_text(f"{config}\n[console]\nusers = true\n")
+    return str(store.dwctl("console")["url"].partition("/ui/")[0])
+
+
+@section.case("Console users' requests in progress", store="monitoring")
+def user_requests(store: Store) -> str:
+    """All requests come from one address, as they do behind a proxy."""
+    origin, address = _admit_users(store), "/ui/buckets/slow/download?key=large"
+    store.dwctl("user", "create", "reader")
+    store.dwctl("bucket", "create", "slow", "--owner", "reader")
+    store.s3.put_object(Bucket="slow", Key="large", Body=os.urandom(32 * MIB))
+    key = store.dwctl("key", "create", "reader")
+    user = _open_session(origin, key["id"], key["secret"])
+    with ExitStack() as downloads:
+        statuses = (downloads.enter_context(user.opened("GET", address)).status for _ in range(10_000))
+        count = sum(1 for _ in takewhile(lambda status: status == 200, statuses))
+        expect_refusal(lambda: _require_success(user.get("/ui/my-keys")), "503")
+        expect("an operator's page", _sign_in_operator(store).get("/ui").status, 200)
+    until("the user gets in again", lambda: user.get("/ui/my-keys").status == 200, 30)
+    return f"{count:,} downloads from one address"
+
+
 @section.case("Console", store="monitoring")
 def console_sessions(store: Store) -> str:
-    with store.stopped():
-        store.config.write_text(f"{store.config.read_text()}\n[console]\nusers = true\n")
-    admin, origin = store.admin, store.dwctl("console")["url"].partition("/ui/")[0]
+    origin = _admit_users(store)
+    admin = store.admin
 
     def create_token(number: int) -> tuple[str, str]:
         request = admin.tokens_pb.CreateTokenRequest(name=f"viewer-{number}", role="auditor", days=1)
