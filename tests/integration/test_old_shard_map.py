@@ -30,7 +30,7 @@ class Pair:
         self.first.create_bucket(Bucket=BUCKET)
         for key, body in OBJECTS.items():
             self.first.put_object(Bucket=BUCKET, Key=key, Body=body)
-        for name in cluster.names:
+        for name in reversed(cluster.names):  # a voter that stops first hands over its vote
             cluster.act("stop", name)
         for name in cluster.names:
             (directory / name).touch()
