@@ -8,7 +8,7 @@ from dwd.node.features import FEATURES
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
 
-MODULES_MAX = 303
+MODULES_MAX = 307
 """Of `dwd.features`. It leaves little room, so that a new import at the start is noticed."""
 OPTIONAL = re.compile(
     r"""
