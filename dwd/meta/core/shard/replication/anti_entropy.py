@@ -181,7 +181,7 @@ def _list_pending(reader: Reader, query: SurveyPending) -> PendingPage:
 
 
 def _find_change(
-    reader: Reader, query: SurveyPending, rules: str, cursor: Stamp, key: bytes, name: int
+    reader: Reader, query: SurveyPending, rules: str, cursor: int, key: bytes, name: int
 ) -> Sighting | None:
     """Reads one entry. Its `since` is not that of an earlier change which only another region lacks."""
     bucket, region = query.bucket, query.region
