@@ -43,6 +43,8 @@ class BlockState:
 
     stored: StoredBlock
     fragments: tuple[tuple[DeviceId | None, FragmentState], ...]
+    given_up: int = 0
+    """How many fragments that are AWAY are on retired or lost devices."""
 
     @property
     def is_fully_redundant(self) -> bool:
@@ -77,7 +79,8 @@ class Recount:
             for device in set(places.values()):
                 expected.setdefault(device, []).append(row.block)
         held = await self.ask(expected, verify=verify, deadline=deadline)
-        return [_build_block_state(row, places, held) for row, places in zip(rows, row_places, strict=True)]
+        lost = {device for device, view in self._topology.devices().items() if view.health is DeviceHealth.LOST}
+        return [_build_block_state(row, places, held, lost) for row, places in zip(rows, row_places, strict=True)]
 
     async def ask(
         self, asked: Mapping[DeviceId, Sequence[BlockId]], *, verify: bool, deadline: float
@@ -119,6 +122,7 @@ def _build_block_state(
     row: StoredBlock,
     places: Mapping[int, DeviceId],
     held: Mapping[DeviceId, Mapping[tuple[BlockId, int], HeldFragment] | None],
+    lost: Collection[DeviceId],
 ) -> BlockState:
     fragments: list[tuple[DeviceId | None, FragmentState]] = []
     for index in range(parse_scheme(row.profile).fragments):
@@ -133,4 +137,5 @@ def _build_block_state(
         fragment = answer.get((row.block, index))
         state = FragmentState.MISSING if fragment is None else FragmentState.SOUND
         fragments.append((device, FragmentState.BAD if fragment is not None and fragment.sound is False else state))
-    return BlockState(stored=row, fragments=tuple(fragments))
+    given_up = sum(device in lost and state is FragmentState.AWAY for device, state in fragments)
+    return BlockState(stored=row, fragments=tuple(fragments), given_up=given_up)

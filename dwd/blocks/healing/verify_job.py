@@ -65,7 +65,7 @@ class VerifyProgress:
     def count(self, state: BlockState) -> VerifyProgress:
         """Returns a copy with one more block added to the counts."""
         kinds = [kind for _, kind in state.fragments]
-        has_unreachable = FragmentState.AWAY in kinds
+        has_unreachable = kinds.count(FragmentState.AWAY) > state.given_up
         return replace(
             self,
             blocks_done=self.blocks_done + 1,

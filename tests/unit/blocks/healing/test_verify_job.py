@@ -14,6 +14,7 @@ from dwd.base.policy import Policy
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.verify_job import VerifyKind
+from dwd.blocks.placement.topology import DeviceHealth
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPage, GetCounts
 from dwd.meta.core.shard.rows import ShardCounts
@@ -95,6 +96,10 @@ async def test_verify_hands_bad_and_missing_fragments_to_repair(tmp_path: Any) -
         cluster.kill(cluster.topology.views[places[2]].node)
         counts, handed = await stored.count(pages=True)
         assert (counts["blocks_unknown"], handed) == (1, [(0, 1)]), "what is away may come back"
+        assert counts["blocks_unreadable"] == 0
+        cluster.topology.set_health(places[2], DeviceHealth.LOST)
+        counts, _ = await stored.count(pages=True)
+        assert (counts["blocks_unknown"], counts["blocks_unreadable"]) == (0, 1), "a retired device is not away"
 
 
 async def test_verify_counts_nothing_twice_when_another_runner_goes_on(tmp_path: Any) -> None:
