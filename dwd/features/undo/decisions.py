@@ -224,7 +224,7 @@ class KeyHistory:
             if self._deletion and isinstance(version.record, SavedVersion):
                 self.may_hide_loss |= not self._selection.is_recorded(self._deletion)
             self._advance(version, writer)
-        elif is_selected or (removal and self._selection.selects(removal.stamp, removal.by)):
+        elif is_selected or (removal and not _is_back(version) and self._selection.selects(removal.stamp, removal.by)):
             self._remark = self._remark or Outcome.CHANGED_LATER
         self._previous, self._deletion = stamp, None
         self._is_previous_restored = writer.user == UNDO_USER and not version.content.marker
@@ -368,6 +368,11 @@ class KeyHistory:
             outcome = Outcome.GOES if latest.marker else returned if writer.source else Outcome.FROM_BACKUP
             return Decision(self.key, outcome, is_done=True)
         return Decision(self.key, Outcome.CHANGED_LATER) if self.has_matched else None
+
+
+def _is_back(version: _Version) -> bool:
+    """Returns whether a destroyed version has returned from the trash under its own ID."""
+    return isinstance(version.record, TrashEntry) and bool(version.record.restored) and not version.is_null
 
 
 def decode_returning_headers(encoded: bytes) -> ObjectHeaders:

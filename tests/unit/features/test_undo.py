@@ -558,6 +558,24 @@ async def destroy(site, caller, row):
     await site.objects.delete_version(caller, "photos", row.key, version_name(row.version), deadline=soon())
 
 
+@pytest.mark.parametrize("has_trash", [True, False])
+async def test_versions_that_an_undo_returned_are_not_listed_as_changed_by_others(site, tmp_path, has_trash):
+    if not has_trash:
+        await turn_trash_off(site)
+    for body in (b"1", b"2"):
+        await write(site, OWNER, a=body)
+    if not has_trash:
+        await site.add_repository(tmp_path / "vault")
+        await site.back_up()
+    since, selection = await now(), {"access_key": "leaked"} if has_trash else {}
+    for row in await list_rows(site):
+        await destroy(site, THIEF, row)
+    await undo(site, since, force=True, **selection)
+    assert len(await list_rows(site)) == 2
+    spec = parse_spec({"bucket": "photos", "since": since, **selection}, CLOCK.unix_ms())
+    assert (await list_decisions(Sources(site.parts), spec, ""))[0] == []
+
+
 async def back_up_continuously(site, path):
     await site.add_repository(path)
     await policies(site.parts).put("all", Policy(repo="vault", continuous=True, urgent=True))
