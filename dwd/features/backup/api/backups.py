@@ -9,7 +9,7 @@ import grpc
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
-from dwd.features.backup.capture.flush import INSPECT_SECONDS, flush_policy, require_restorable
+from dwd.features.backup.capture.flush import INSPECT_SECONDS, flush_and_inspect
 from dwd.features.backup.capture.intervals import (
     CONTINUOUS_RPO_SECONDS,
     archive_interval,
@@ -76,8 +76,7 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
 
     async def FlushBackupPolicy(self, request: pb.FlushBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
         policy = await require_policy(self._dr, request.name)
-        await flush_policy(self._dr, request.name, policy)
-        await require_restorable(self._dr, request.name)
+        await flush_and_inspect(self._dr, request.name, policy)
         return await _describe_policy(self._dr, request.name, policy)
 
     async def RemoveBackupPolicy(

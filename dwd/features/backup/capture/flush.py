@@ -53,6 +53,20 @@ async def flush_policy(dr: DrContext, name: str, policy: Policy) -> None:
         raise Unavailable("backup.flush_pending", message, hint=f"see `dwctl backup status {name}`, and try again")
 
 
+async def flush_and_inspect(dr: DrContext, name: str, policy: Policy) -> None:
+    """Runs `flush_policy` and `require_restorable`. If changes stay pending, the error says what the target lacks."""
+    try:
+        await flush_policy(dr, name, policy)
+    except Unavailable as error:
+        record = await policy_cursors(dr).find(name) if error.code == "backup.flush_pending" else None
+        inspection = await inspect_now(dr, name, record.value, seconds=INSPECT_SECONDS) if record else None
+        if inspection is None or not inspection.problem:
+            raise
+        message = f"{error.message}; {describe_problem(inspection)}"
+        raise Unavailable(error.code, message, hint=advise_on_problem(name, inspection)) from error
+    await require_restorable(dr, name)
+
+
 async def require_restorable(dr: DrContext, name: str) -> None:
     """Checks that the target holds the policy's newest backup and its whole archive. Raises Corrupt or Unavailable."""
     record = await policy_cursors(dr).find(name)

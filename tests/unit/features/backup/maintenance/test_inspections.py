@@ -85,6 +85,17 @@ async def test_status_and_flush_fail_until_the_advised_backup_has_run(keep: Keep
     assert await keep.restorable() == [stamp]
 
 
+async def test_flush_that_cannot_archive_says_what_is_wrong_with_the_target(keep: Keep, monkeypatch, tmp_path) -> None:
+    monkeypatch.setattr(flush, "WAIT_SECONDS", 0)
+    await fill_archive(keep)
+    await keep.put("waiting")
+    keep.directory.rename(tmp_path / "unmounted")
+    servicer = backups.BackupsServicer(FakeContext(components={dr_context: keep.parts}))
+    with pytest.raises(Unavailable, match="flush_pending") as raised:
+        await servicer.FlushBackupPolicy(pb.FlushBackupPolicyRequest(name="p"), None)
+    assert keep.directory.name in raised.value.message
+
+
 async def test_recovery_point_ends_where_an_older_copy_of_the_repository_ends(keep: Keep, tmp_path) -> None:
     await keep.retain(continuous=True)
     await keep.back_up("a")
