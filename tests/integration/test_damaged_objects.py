@@ -133,6 +133,7 @@ def test_lost_object_that_has_come_back_from_the_trash_is_restored_with_overwrit
         assert "the same size and ETag under this key; --overwrite" in dwctl("backup", "missing", job).out
         dwctl(*restore, "--overwrite").good()
         assert store.find_failing_reads() == set()
+        assert "no version is damaged" in dwctl("restore", "vault", "--damaged", "--yes").good().out
 
 
 def test_deleted_volumes_and_a_lost_only_node_are_listed(tmp_path):

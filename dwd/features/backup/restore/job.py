@@ -207,7 +207,8 @@ class RestoreKind:
         await history.trim_restore_records(self._dr)
         if has_loss:
             raise await outcome.make_incomplete_error(self._dr, record, proof)
-        result = (
+        found_none = spec.damaged and not (proof.proven or proof.spared or proof.kept or proof.left_out)
+        result = ("no version is damaged; " if found_none else "") + (
             f"restored the state as of {format_stamp_time(record.recovered)}; versions read back and verified: "
             f"{proof.proven:,} ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
         )
