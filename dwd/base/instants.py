@@ -70,7 +70,9 @@ def explain_parsed_time(option: str, text: str, instant: str) -> str:
     """Returns a notice that `text` was interpreted as `instant`, or "" if `text` is unambiguous."""
     if text.lower() in {"", LATEST} or _has_zone(text):
         return ""
-    return f"{option} {text!r} is interpreted as {instant}: a time without a time zone is UTC, not local time"
+    notice, word = f"{option} {text!r} is interpreted as {instant}", text.strip().lower()
+    is_date = _DAY.match(word) or word in _DAYS_AHEAD
+    return f"{notice}: a time without a time zone is UTC, not local time" if is_date else notice
 
 
 def _has_zone(text: str) -> bool:

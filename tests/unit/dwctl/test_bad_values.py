@@ -135,6 +135,7 @@ def test_nothing_is_sent_when_a_shell_variable_is_unset(
 def test_time_without_a_zone_is_explained_before_anything_is_sent(dwctl: Any, node: Node, line: str) -> None:
     node.answers = defaultdict(lambda: DwError("test.stop", "the request has arrived"))
     assert "is interpreted as 2020-03-01T22:00:00.000Z" in dwctl(*line.split(), "2020-03-01 22:00").err
+    assert "time zone" not in dwctl(*line.split(), "2h").err
     assert "is interpreted as" not in dwctl(*line.split(), "2020-03-01T22:00+01:00").err
 
 
