@@ -120,5 +120,6 @@ def _select_mapped(config: LdapConfig, dns: Sequence[str]) -> set[str]:
     mapped = {compute_dn_key(dn): dn for dn in config.list_mapped_groups()}
     for dn in dns:
         if compute_dn_key(dn) not in mapped:
-            raise NotFound("ldap.not_attached", f"nothing is attached to {dn!r:.200}", hint="see `dwctl ldap show`")
+            hint = "see `dwctl ldap show`; if the group was renamed, map its current DN and detach the old one"
+            raise NotFound("ldap.not_attached", f"nothing is attached to {dn!r:.200}", hint=hint)
     return {mapped[compute_dn_key(dn)] for dn in dns}

@@ -64,7 +64,8 @@ KINDS = (
         title="Single sign-on",
         records={
             "operator.sign_on": LeftOut(
-                "Operators are not restored.", "enable single sign-on again: `dwctl oidc sign-on`"
+                "Operators are not restored.",
+                "enable single sign-on again: `dwctl oidc sign-on` or `dwctl ldap sign-on`",
             )
         },
         rollback_checks=(rollback_checks.CLIENT_SECRET, rollback_checks.SECOND_FACTOR),
