@@ -97,7 +97,7 @@ def minio(
         planner.plan(name, chosen[name])
     transfers.results |= dict.fromkeys(sorted(earlier), "finished earlier, and not compared again")
     gone = transfers.list_mirrored_buckets() - chosen.keys() - at_source - finished
-    plan.notes += [f"bucket {name} is finished, and is left alone unless you pass --again" for name in sorted(earlier)]
+    plan.notes += [f"--finish has run for bucket {name}; pass --again to compare it again" for name in sorted(earlier)]
     plan.notes += [f"bucket {name} is no longer in MinIO; any copy of it stays here" for name in sorted(gone)]
     if unlisted := sorted(chosen.keys() - at_source - earlier):
         next_step = "check its address and key, or export again"
