@@ -27,7 +27,7 @@ _LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
 _METRIC = re.compile(r"\"(dwd(?:\.[a-z_0-9]+)+)\"")
 _FILES = {"toml", "service", "log", "md", "json"}
 """Endings of files called `dwd.` something, which are no modules."""
-_WRITERS = {"dwd/anonymous", "dwd/delete", "dwd/lifecycle", "dwd/undo"}
+_WRITERS = {"dwd/anonymous", "dwd/delete", "dwd/lifecycle", "dwd/trash", "dwd/undo"}
 """Names that versions record as their writer, which are no paths."""
 
 
