@@ -314,7 +314,7 @@ image: ## build the container images REPOSITORY:RELEASE and REPOSITORY:RELEASE-r
 	release=$$(sed -n 's/^VERSION = "\(.*\)"/\1/p' dwd/base/version.py); \
 	build() { BUILDAH_FORMAT=docker BUILDAH_LAYERS=true $(ENGINE) build --file deploy/docker/Dockerfile "$$@" \
 		--build-arg RELEASE="$$release" --build-arg REVISION="$$(git rev-parse HEAD)" $(if $(BASE),--build-arg BASE="$(BASE)") .; }; \
-	build --tag "$(REPOSITORY):$$release" && build --tag "$(REPOSITORY):$$release-root" --build-arg RUN_AS=0:0
+	build --tag "$(REPOSITORY):$$release" && build --tag "$(REPOSITORY):$$release-root" --target root
 
 helm: $(READY) ## lint and test the Helm chart, and pack it into dist/
 	@command -v helm > /dev/null || { echo "helm is needed (docs/testing.md)"; exit 2; }

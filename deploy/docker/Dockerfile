@@ -36,7 +36,7 @@ RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /dis
 COPY tools/release/sbom.py ./
 RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 
-FROM system
+FROM system AS common
 # The base image has no bytecode for the standard library, and Python cannot cache it on a read-only root.
 # A new volume copies the mode of its mount point, and must be writable under any --user.
 # Compose files for MinIO mount /data and /root/.minio/certs, and call its programs by name.
@@ -71,6 +71,12 @@ STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=15s --timeout=5s --start-period=60s --retries=3 CMD ["dwd-health"]
 ENTRYPOINT ["dwd-node"]
 CMD ["dwd", "run", "--config", "/etc/dwd/dwd.toml"]
-# Numeric, so that Kubernetes can verify that the user is not root. The tag RELEASE-root has 0:0, as MinIO's image does.
-ARG RUN_AS=7400:7400
-USER $RUN_AS
+
+# The tag RELEASE-root runs as root, as MinIO's image does. It is a stage, because the layer cache of Debian 12's
+# podman and buildah ignores a build argument in USER.
+FROM common AS root
+USER 0:0
+
+FROM common
+# Numeric, so that Kubernetes can verify that the user is not root.
+USER 7400:7400

@@ -57,6 +57,11 @@ def image() -> Iterator[Image]:
         buildah("rm", container)
 
 
+def test_only_the_root_tag_runs_as_root():
+    configs = (json.loads(buildah("inspect", tag))["Docker"]["config"] for tag in (IMAGE, f"{IMAGE}-root"))
+    assert [config["User"] for config in configs] == ["7400:7400", "0:0"]
+
+
 def test_the_image_has_no_tools_for_an_intruder_and_lists_what_it_has(image):
     programs = [
         path for folder in ("usr/bin", "usr/local/bin", "opt/dwd/bin") for path in (image.root / folder).iterdir()
