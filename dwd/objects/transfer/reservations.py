@@ -106,18 +106,21 @@ async def find_local_owner(
     return reservation if is_typical else None
 
 
-async def shares_uploads(bucket: RemoteBucket, open_other: Callable[[], Awaitable[RemoteBucket]], prefix: str) -> bool:
+async def shares_uploads(
+    bucket: RemoteBucket, open_other: Callable[[], Awaitable[RemoteBucket]], prefix: str
+) -> bool | None:
     """Returns whether the other bucket knows an empty upload that is begun in this one. Raises only this one's errors.
 
-    That recognizes one bucket under two addresses even while it is empty. The upload is aborted.
+    That recognizes one bucket under two addresses even while it is empty. The upload is aborted. Returns None if the
+    other bucket does not answer.
     """
     key = f"{prefix}{PROBE_NAME}{0:016x}"
     upload = await bucket.begin_upload(key)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
             _ = await (await open_other()).parts(key, upload)
-    except (DwError, TimeoutError):
-        return False
+    except (DwError, TimeoutError) as error:
+        return False if isinstance(error, DwError) and not error.retryable else None
     finally:
         with suppress(DwError):  # credentials that may only write must not stop the caller
             await bucket.abort_upload(key, upload)

@@ -62,7 +62,7 @@ class TargetGuard:
     ) -> None:
         self._view, self._places, self._remotes, self._list_reservations = view, places, remotes, list_reservations
         self._apart: set[tuple[str, ...]] = set()
-        """Bucket names, each with two addresses that do not show each other's uploads."""
+        """Buckets and prefixes, each with two remotes and their addresses that do not show each other's uploads."""
 
     async def check(self, spec: MirrorSpec) -> list[str]:
         """Returns the plan's warnings about a new mirror's target. Raises Conflict remote.overlap."""
@@ -182,14 +182,19 @@ class TargetGuard:
 
     async def _shares_uploads(self, spec: MirrorSpec, other: MirrorSpec, prefix: str) -> bool:
         """Tests whether the two targets are one bucket. If not, it does not test again until an address changes."""
-        addresses = (self._view.remote(mirror.between.remote) for mirror in (spec, other))
-        pair = (spec.between.there, *(row.endpoint if row else "" for row in addresses))
+        names = (spec.between.remote, other.between.remote)
+        pair = (
+            spec.between.there,
+            prefix,
+            *names,
+            *(row.endpoint if row else "" for row in map(self._view.remote, names)),
+        )
         if pair in self._apart:
             return False
         target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
         try:
-            if await shares_uploads(target, open_other, prefix):
-                return True
+            if (is_shared := await shares_uploads(target, open_other, prefix)) is not False:
+                return bool(is_shared)
         except DwError as error:
             if error.retryable:  # any other must not stop a mirror of small objects, which needs no multipart uploads
                 raise

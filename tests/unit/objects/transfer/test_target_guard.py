@@ -177,6 +177,21 @@ async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty
     assert set(await held(sides.far)) == (set() if is_same else {"ours"})
 
 
+async def test_upload_that_the_other_address_did_not_answer_for_is_repeated(monkeypatch):
+    sides = await TwoSides(ManualClock()).open()
+    earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no"})
+    monkeypatch.setattr(
+        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+    )
+    sides.far.parts, guard = (
+        AsyncMock(side_effect=[Unavailable("remote.unreachable", "down"), ()]),
+        build_guard(sides, []),
+    )
+    await guard.protect(read_spec(ARGUMENTS), 2, sides.far)
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await guard.protect(read_spec(ARGUMENTS), 2, sides.far)
+
+
 def test_single_key_overlaps_its_prefixes_but_no_longer_key():
     reserved = replace(PACKS, keys=("repo/reserve",))
     assert [reserved.overlaps(f"repo/{prefix}") for prefix in ("res", "reserve", "reserved")] == [True, True, False]
