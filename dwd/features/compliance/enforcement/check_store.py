@@ -52,7 +52,7 @@ Only a change adds an entry, and the audit log keeps all changes for its whole r
 ALL_ENTRIES_KEPT = RECORDS_MAX // 2
 """The most history entries of all enabled scopes. A full control group refuses new alerts and backups."""
 DISABLED_ENTRIES_KEPT = RECORDS_MAX // 8
-"""The same for all scopes that are no longer enabled. Each keeps at least the entry that ends its history."""
+"""The same for all scopes that are no longer enabled. Each keeps at least two records."""
 CLUSTER = "*"
 
 
@@ -114,7 +114,7 @@ class CheckStore:
             await asyncio.sleep(0)
         kept = max(1, DISABLED_ENTRIES_KEPT // max(1, len(counts)))
         for folder in counts if counts.total() > DISABLED_ENTRIES_KEPT else ():
-            if counts[folder] > kept:
+            if counts[folder] > kept + 1:  # the gap is a record too
                 await self._trim_folder(folder, kept)
 
     async def _trim_folder(self, folder: str, kept: int) -> None:

@@ -103,7 +103,7 @@ async def test_violation_that_was_trimmed_away_is_a_gap_whatever_other_scopes_sa
     assert [(one.state, one.gap) for one in spans[CheckId.TLS]] == [(State.NOT_ASSESSED, True)]
 
 
-@pytest.mark.parametrize(("limit", "shows_violation"), [(5, True), (4, False)])
+@pytest.mark.parametrize(("limit", "shows_violation"), [(5, True), (4, True), (3, False)])
 async def test_history_of_a_disabled_scope_is_trimmed_too(
     clinic: Clinic, monkeypatch: pytest.MonkeyPatch, limit: int, shows_violation: bool
 ) -> None:
