@@ -294,7 +294,7 @@ def test_nothing_is_set_up_or_attached_where_an_unfinished_job_deletes(site):
             ("audit", "anchor", "add", "late", "--remote", "by-name/doomed/old/anchor"),
         ):
             assert f"dwctl job cancel {job}" in " ".join(site.refusal(*command).split())
-        site.do(*site.add_repo("beside", "by-name:doomed/new"))
+        site.do(*site.add_repo("spared", "by-name:doomed/new"))
         assert "Uploads" not in site.s3.list_multipart_uploads(Bucket="doomed")
         site.do("job", "cancel", job, "--yes")
     finally:
