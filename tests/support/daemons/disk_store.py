@@ -13,6 +13,7 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.units import KIB, MIB
+from dwd.blocks.devices.marker import MARKER
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import empty, until
 from tests.support.daemons.install import Node
@@ -78,8 +79,9 @@ class DiskStore:
             for device in failed.values():
                 self.node.dwctl("device", "retire", device, "--force", "--yes").good()
             self.daemon.end()
-            for disk in failed:
-                empty(Path(disk))
+            for disk in map(Path, failed):
+                if not (disk / MARKER).exists():  # the running node may have made a new device of it already
+                    empty(disk)
             self.start()
 
     def put(self, bucket: str, key: str, body: bytes) -> Name:
