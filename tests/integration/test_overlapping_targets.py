@@ -5,8 +5,10 @@ The node is its own remote S3 server, under two addresses.
 
 from __future__ import annotations
 
+import json
 import os
 
+import boto3
 import pytest
 
 from dwd.features.backup.catalogue.reservations import TOP_LEVEL
@@ -30,6 +32,32 @@ class Site:
 
     def do(self, *arguments):
         return self.cluster.dwctl(*arguments).good().json
+
+    def add_remote_without_list_parts(self, name):
+        """Adds the node as a remote under its host name, with a key that may not list the parts of uploads."""
+        own, saved = self.cluster.document["s3"], self.cluster.env
+        iam = boto3.client(
+            "iam",
+            endpoint_url=own["endpoint"],
+            aws_access_key_id=own["access_key"],
+            aws_secret_access_key=own["secret_key"],
+            region_name="us-east-1",
+        )
+        rules = [("Allow", "s3:*"), ("Deny", "s3:ListMultipartUploadParts")]
+        statements = [{"Effect": effect, "Action": action, "Resource": "*"} for effect, action in rules]
+        self.do("user", "set", "admin", "--iam-api")
+        iam.create_user(UserName=name)
+        document = json.dumps({"Version": "2012-10-17", "Statement": statements})
+        iam.put_user_policy(UserName=name, PolicyName="s3", PolicyDocument=document)
+        key = iam.create_access_key(UserName=name)["AccessKey"]
+        self.cluster.env = saved | {
+            "AWS_ACCESS_KEY_ID": key["AccessKeyId"],
+            "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"],
+        }
+        try:
+            self.do("remote", "add", name, "--endpoint", own["endpoint"].replace("127.0.0.1", "localhost"))
+        finally:
+            self.cluster.env = saved
 
     def refusal(self, *arguments):
         ran = self.cluster.dwctl(*arguments)
@@ -283,6 +311,7 @@ def test_nothing_is_set_up_or_attached_where_an_unfinished_job_deletes(site):
     site.create("doomed", ObjectLockEnabledForBucket=True)
     site.do(*site.add_repo("former", "by-name:doomed/old/former"))
     site.do("backup", "repo", "remove", "former", "--yes")
+    site.add_remote_without_list_parts("limited")
     site.do("worker", "set", "jobs.runner", "--pause")
     job = site.do("job", "start", "object.delete", "bucket=doomed", "prefix=old/", "--yes", "--no-wait")["job"]
     attach = ("backup", "repo", "attach", "former", "by-name:doomed/old/former", "--identity", site.identity)
@@ -294,9 +323,22 @@ def test_nothing_is_set_up_or_attached_where_an_unfinished_job_deletes(site):
             ("audit", "anchor", "add", "late", "--remote", "by-name/doomed/old/anchor"),
         ):
             assert f"dwctl job cancel {job}" in " ".join(site.refusal(*command).split())
+        unproven = site.refusal("backup", "repo", "attach", "former", "limited:doomed/old/former", *attach[-2:])
+        assert "unless remote limited is another server" in " ".join(unproven.split())
         site.do(*site.add_repo("spared", "by-name:doomed/new"))
         assert "Uploads" not in site.s3.list_multipart_uploads(Bucket="doomed")
         site.do("job", "cancel", job, "--yes")
     finally:
         site.do("worker", "set", "jobs.runner", "--resume")
     until("the repository is attached", lambda: site.cluster.dwctl(*attach).code == 0)
+
+
+def test_deleting_mirror_pauses_although_the_key_of_the_earlier_one_may_not_list_parts(site):
+    site.create("twice", "current", "former")
+    site.create("twice-copy")
+    site.add_remote_without_list_parts("narrow")
+    site.run_first_pass(site.mirror("twice", "twice-copy", remote="narrow"))
+    site.s3.delete_object(Bucket="twice", Key="former")
+    site.do(*site.mirror("twice", "twice-copy", "--delete"))
+    until("the later mirror pauses", lambda: site.do("bucket", "mirrors")["mirrors"][-1]["health"] == "overlap")
+    assert set(site.contents("twice-copy")) == {"current", "former"}

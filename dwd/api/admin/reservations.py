@@ -6,20 +6,14 @@ from functools import partial
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import RESERVATIONS
-from dwd.base.errors import DwError
 from dwd.base.ids import job_name
 from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, is_remote_tier, parse_remote_tier
 from dwd.blocks.placement.policies import class_remote_tier
 from dwd.meta.jobs.kinds import ReplacesObjects
 from dwd.objects.transfer.own_bucket import OwnBucket
-from dwd.objects.transfer.reservations import (
-    Reservation,
-    find_local_owner,
-    is_reserved_in,
-    make_overlap_error,
-    shares_uploads,
-)
+from dwd.objects.transfer.reservations import Reservation, find_local_owner, is_reserved_in, make_overlap_error
+from dwd.objects.transfer.same_bucket import Unproven, shares_uploads
 from dwd.objects.transfer.target_guard import check_against_mirrors
 
 
@@ -52,7 +46,8 @@ async def require_unreserved(context: AdminContext, wanted: Reservation, locatio
 async def check_against_jobs(context: AdminContext, wanted: Reservation, location: str) -> None:
     """Raises Conflict remote.overlap if the location is a local bucket in which an unfinished job replaces objects.
 
-    Such a job looks for reservations only when it is planned.
+    Such a job looks for reservations only when it is planned. A bucket of the same name counts as the local one, unless
+    its remote proves that it is not.
     """
     if context.meta.view.bucket(wanted.bucket) is None:
         return
@@ -63,17 +58,16 @@ async def check_against_jobs(context: AdminContext, wanted: Reservation, locatio
         if changes is None or changes[0] not in {"", wanted.bucket} or not wanted.overlaps(changes[1]):
             continue
         local, probed = OwnBucket(context.objects, context.clock, wanted.bucket), wanted.prefixes[0]
-        try:
-            is_local = await shares_uploads(
-                local, partial(context.remotes.bucket, wanted.remote, wanted.bucket), probed
+        is_local = await shares_uploads(local, partial(context.remotes.bucket, wanted.remote, wanted.bucket), probed)
+        if is_local is False:
+            return
+        name = job_name(row.job)
+        owner, hint = f"job {name} ({row.kind})", f"wait for that job to end, or cancel it: `dwctl job cancel {name}`"
+        if isinstance(is_local, Unproven):
+            owner += (
+                f", unless remote {wanted.remote} is another server; listing an upload's parts failed: {is_local.why}"
             )
-        except DwError:  # if the location is this bucket, the caller's own test write fails too
-            is_local = False
-        if is_local:
-            name = job_name(row.job)
-            hint = f"wait for that job to end, or cancel it: `dwctl job cancel {name}`"
-            raise make_overlap_error(location, f"job {name} ({row.kind})", hint=hint)
-        return
+        raise make_overlap_error(location, owner, hint=hint)
 
 
 async def require_unreserved_keys(context: AdminContext, bucket: str, prefix: str) -> None:

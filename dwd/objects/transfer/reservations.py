@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -17,15 +16,13 @@ from dwd.base.errors import Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.features import PROBE_NAME
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.transfer.same_bucket import PROBE_SECONDS
 from dwd.objects.values import SOURCE_ETAG
 
 OVERLAP = "remote.overlap"
-PROBE_SECONDS = 5.0
-"""How long to wait for the remote of another job, whose outage must not stop a mirror."""
 _AWS_DOMAINS = (".amazonaws.com", ".amazonaws.com.cn")
 
 
@@ -104,27 +101,6 @@ async def find_local_owner(
         reservation = replace(reservation, owner=owner)
     is_typical = any(re.match(reservation.key_pattern, file.key) for page in pages for file in page)
     return reservation if is_typical else None
-
-
-async def shares_uploads(
-    bucket: RemoteBucket, open_other: Callable[[], Awaitable[RemoteBucket]], prefix: str
-) -> bool | None:
-    """Returns whether the other bucket knows an empty upload that is begun in this one. Raises only this one's errors.
-
-    That recognizes one bucket under two addresses even while it is empty. The upload is aborted. Returns None if the
-    other bucket does not answer.
-    """
-    key = f"{prefix}{PROBE_NAME}{0:016x}"
-    upload = await bucket.begin_upload(key)
-    try:
-        async with asyncio.timeout(PROBE_SECONDS):
-            _ = await (await open_other()).parts(key, upload)
-    except (DwError, TimeoutError) as error:
-        return False if isinstance(error, DwError) and not error.retryable else None
-    finally:
-        with suppress(DwError):  # credentials that may only write must not stop the caller
-            await bucket.abort_upload(key, upload)
-    return True
 
 
 def _is_same_write(first: RemoteObject, second: RemoteObject | None) -> bool:

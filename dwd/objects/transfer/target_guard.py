@@ -7,7 +7,8 @@ Invariant: a running mirror neither writes nor deletes a reserved key, however t
 without a refusal if a remote gets another address, a repository is attached, or an older release started the mirror.
 
 Addresses do not identify a server: it can have several, and a remote can lead back to this cluster. So a bucket of the
-same name is recognized by the objects in it.
+same name is recognized by the objects in it. While it is unproven whether an earlier mirror has the same bucket, a
+mirror goes on copying, but fails its deletions and the keys of that mirror's source.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing, suppress
 from functools import partial
 
-from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
@@ -25,18 +27,17 @@ from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixVie
 from dwd.objects.transfer.core.target_history import read_mark
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.mirror_job import MirrorSpec
-from dwd.objects.transfer.mirrors import Mirror, list_mirrors
+from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.transfer.reservations import (
     OVERLAP,
-    PROBE_SECONDS,
     Reservation,
     find_local_owner,
     is_reserved_in,
     is_same_server,
     make_overlap_error,
-    shares_uploads,
 )
+from dwd.objects.transfer.same_bucket import Opener, Unproven, compare_listings, shares_objects, shares_uploads
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
@@ -45,8 +46,20 @@ _LAST_CHARACTER = "~"
 _MARK_SAMPLES = 8
 _PAIRS_MAX = 1_000
 
-_Sources = Mapping[JobId, tuple[str, Callable[[], Awaitable[RemoteBucket]]]]
-"""The prefix of each earlier mirror to a target, and a function that opens its source."""
+
+@frozen
+class _Neighbor:
+    """An earlier mirror that writes to the same keys, or that may do so."""
+
+    name: str
+    prefix: str
+    open_source: Opener | None
+    """None if both mirrors have the same source."""
+    doubt: str
+    """Why it is unproven that the targets are one bucket, or "" if they are."""
+
+    def describe(self) -> str:
+        return f"may belong to mirror {self.name}: {self.doubt}" if self.doubt else f"belongs to mirror {self.name}"
 
 
 class TargetGuard:
@@ -62,13 +75,15 @@ class TargetGuard:
     ) -> None:
         self._view, self._places, self._remotes, self._list_reservations = view, places, remotes, list_reservations
         self._apart: set[tuple[str, ...]] = set()
-        """Buckets and prefixes, each with two remotes and their addresses that do not show each other's uploads."""
+        """Buckets and prefixes, each with two remotes and their addresses that proved to be different servers."""
 
     async def check(self, spec: MirrorSpec) -> list[str]:
         """Returns the plan's warnings about a new mirror's target. Raises Conflict remote.overlap."""
         warnings = [
-            f"keys that mirror {job_name(other.job.job)} also copies to this target are skipped, and count as failures"
-            for other in await self._find_earlier_mirrors(spec, None)
+            f"deletions and the keys of mirror {other.name} fail for now, because {other.doubt}"
+            if other.doubt
+            else f"keys that mirror {other.name} also copies to this target are skipped, and count as failures"
+            for other in await self._find_neighbors(spec, None)
         ]
         reservations = await self._find_reservations(spec)
         _check_versions(spec, reservations)
@@ -83,11 +98,11 @@ class TargetGuard:
 
     async def protect(self, spec: MirrorSpec, job: JobId, target: RemoteBucket) -> RemoteBucket:
         """Returns the target for one pass. Raises Conflict remote.overlap if an earlier mirror forbids the pass."""
-        _ = await self._find_sources(spec, job)
+        _ = await self._find_neighbors(spec, job)
         reservations = await self._find_reservations(spec)
         _check_versions(spec, reservations)
         return _GuardedTarget(
-            target, reservations, partial(self._find_reservations, spec), partial(self._find_sources, spec, job)
+            target, reservations, partial(self._find_reservations, spec), partial(self._find_neighbors, spec, job)
         )
 
     async def protect_import(self, pair: BucketPair, target: RemoteBucket, *, versions: bool = False) -> RemoteBucket:
@@ -97,14 +112,7 @@ class TargetGuard:
         _check_versions(spec, reservations)
         if not reservations:
             return target
-        return _GuardedTarget(target, reservations, partial(self._find_reservations, spec), _find_no_sources)
-
-    async def _find_sources(self, spec: MirrorSpec, job: JobId) -> _Sources:
-        open_source = self._places.here if spec.outward else self._places.there
-        return {
-            other.job.job: (other.spec.between.prefix, partial(open_source, other.spec.between))
-            for other in await self._find_earlier_mirrors(spec, job)
-        }
+        return _GuardedTarget(target, reservations, partial(self._find_reservations, spec), _find_no_neighbors)
 
     async def _find_reservations(self, spec: MirrorSpec) -> list[Reservation]:
         nearby = [one for one in await self._list_reservations() if one.overlaps(spec.between.prefix)]
@@ -120,30 +128,38 @@ class TargetGuard:
         local = await self._places.here(between)
         return await find_local_owner(reservation, local, self._remotes, ignores_imported=spec.versions)
 
-    async def _find_earlier_mirrors(self, spec: MirrorSpec, job: JobId | None) -> list[Mirror]:
-        """Returns the mirrors before `job` that copy another source to the same keys.
+    async def _find_neighbors(self, spec: MirrorSpec, job: JobId | None) -> list[_Neighbor]:
+        """Returns the mirrors before `job` whose objects this mirror could harm.
 
         Raises Conflict remote.overlap if the two cannot share the target, because one deletes or copies versions.
         """
-        earlier = []
+        neighbors, open_source = [], self._places.here if spec.outward else self._places.there
         for other in list_mirrors(self._view):
             if job is not None and other.job.job >= job:
                 continue
             has_same_source = spec.between.here == other.spec.between.here and (
                 spec.outward or self._share_remote_bucket(spec, other.spec)
             )
-            if (has_same_source and spec.deletes == other.spec.deletes) or not await self._share_target(
-                spec, other.spec, may_write=job is not None
-            ):
+            if has_same_source and spec.deletes == other.spec.deletes:
                 continue
-            if spec.deletes or other.spec.deletes or spec.versions or other.spec.versions:
-                name = job_name(other.job.job)
+            if (is_shared := await self._share_target(spec, other.spec, may_write=job is not None)) is False:
+                continue
+            name, doubt = job_name(other.job.job), ""
+            if isinstance(is_shared, Unproven):
+                doubt = (
+                    f"remote {other.spec.between.remote} may lead to this bucket, and the test failed ({is_shared.why})"
+                )
+            elif spec.deletes or other.spec.deletes or spec.versions or other.spec.versions:
                 hint = f"choose another bucket or prefix, or end that mirror first: `dwctl job cancel {name}`"
                 raise make_overlap_error(_describe_target(spec), f"mirror {name}", hint=hint)
-            earlier.append(other)
-        return earlier
+            source = None if has_same_source else partial(open_source, other.spec.between)
+            if source or spec.deletes:
+                neighbors.append(
+                    _Neighbor(name=name, prefix=other.spec.between.prefix, open_source=source, doubt=doubt)
+                )
+        return neighbors
 
-    async def _share_target(self, first: MirrorSpec, second: MirrorSpec, *, may_write: bool) -> bool:
+    async def _share_target(self, first: MirrorSpec, second: MirrorSpec, *, may_write: bool) -> bool | Unproven:
         shorter, longer = sorted((first.between.prefix, second.between.prefix))
         if first.outward != second.outward or not longer.startswith(shorter):
             return False
@@ -151,57 +167,42 @@ class TargetGuard:
             return first.between.here == second.between.here
         return first.between.there == second.between.there and (
             self._share_remote_bucket(first, second)
-            or await self._has_same_objects(first, second, longer, may_write=may_write)
+            or await self._test_addresses(first, second, longer, may_write=may_write)
         )
 
-    async def _has_same_objects(self, spec: MirrorSpec, other: MirrorSpec, prefix: str, *, may_write: bool) -> bool:
-        """Returns whether the targets of two outward mirrors list the same writes, and so are one bucket.
+    async def _test_addresses(
+        self, spec: MirrorSpec, other: MirrorSpec, prefix: str, *, may_write: bool
+    ) -> bool | Unproven:
+        """Returns whether the targets of two outward mirrors are one bucket.
 
-        If the other mirror's remote does not answer, its copies are looked for instead. An empty target needs other
-        proof, and so do mirrors of one source, which can make the same writes to two servers within a second. That
-        takes a write, which a plan leaves to the mirror's first pass.
+        Equal listings prove nothing if they are empty, or if both mirrors have one source: they can make the same
+        writes to two servers within a second. Proof then takes a write, which a plan leaves to the first pass. Proof of
+        two servers is remembered until an address changes, so that an outage of the other server costs nothing.
         """
-        target = await self._places.there(spec.between)
-        if not (before := await _list_writes(target, prefix)) and not may_write:
-            return False
-        try:
-            async with asyncio.timeout(PROBE_SECONDS):
-                theirs = await _list_writes(await self._places.there(other.between), prefix)
-        except (DwError, TimeoutError):
-            is_other_source = spec.between.here != other.between.here
-            return bool(before) and is_other_source and await self._has_copies_of(other, target, prefix)
-        if not before:
-            return not theirs and await self._shares_uploads(spec, other, prefix)
-        unchanged = before & await _list_writes(target, prefix)
-        last_key = max(theirs, default=("",))[0]
-        if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
-            return False
-        return spec.between.here != other.between.here or (
-            may_write and await self._shares_uploads(spec, other, prefix)
-        )
-
-    async def _shares_uploads(self, spec: MirrorSpec, other: MirrorSpec, prefix: str) -> bool:
-        """Tests whether the two targets are one bucket. If not, it does not test again until an address changes."""
         names = (spec.between.remote, other.between.remote)
-        pair = (
-            spec.between.there,
-            prefix,
-            *names,
-            *(row.endpoint if row else "" for row in map(self._view.remote, names)),
+        addresses = (row.endpoint if row else "" for row in map(self._view.remote, names))
+        pair, has_other_source = (
+            (spec.between.there, prefix, *names, *addresses),
+            spec.between.here != other.between.here,
         )
+        target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
+        is_shared = await compare_listings(target, open_other, prefix)
+        if is_shared is True and has_other_source:
+            return True
         if pair in self._apart:
             return False
-        target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
-        try:
-            if (is_shared := await shares_uploads(target, open_other, prefix)) is not False:
-                return bool(is_shared)
-        except DwError as error:
-            if error.retryable:  # any other must not stop a mirror of small objects, which needs no multipart uploads
-                raise
-        if len(self._apart) >= _PAIRS_MAX:
-            self._apart.clear()
-        self._apart.add(pair)
-        return False
+        if isinstance(is_shared, Unproven):
+            return (has_other_source and await self._has_copies_of(other, target, prefix)) or is_shared
+        if is_shared is not False:
+            if not may_write:
+                return False
+            if isinstance(is_shared := await shares_uploads(target, open_other, prefix), Unproven):
+                is_shared = await shares_objects(target, open_other, prefix)
+        if is_shared is False:
+            if len(self._apart) >= _PAIRS_MAX:
+                self._apart.clear()
+            self._apart.add(pair)
+        return is_shared
 
     async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
         """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""
@@ -243,11 +244,11 @@ class _GuardedTarget(PrefixView):
         whole: RemoteBucket,
         reservations: Sequence[Reservation],
         refresh: Callable[[], Awaitable[Sequence[Reservation]]],
-        find_sources: Callable[[], Awaitable[_Sources]],
+        find_neighbors: Callable[[], Awaitable[Sequence[_Neighbor]]],
     ) -> None:
         super().__init__(whole, "")
-        self._reservations, self._refresh, self._find_sources = reservations, refresh, find_sources
-        self._sources: _Sources | None = None
+        self._reservations, self._refresh, self._find_neighbors = reservations, refresh, find_neighbors
+        self._neighbors: Sequence[_Neighbor] | None = None
         self._finding = asyncio.Lock()
         self._refusal: Conflict | None = None
         """Why an earlier mirror forbids any change. A sweep goes on past a failed write, but not a failed listing."""
@@ -261,7 +262,7 @@ class _GuardedTarget(PrefixView):
             listing, passed, start = self._whole.pages(prefix=prefix, after=start), start, None
             async with aclosing(listing) as pages:
                 async for page in pages:
-                    self._sources = None
+                    self._neighbors = None
                     if free := tuple(entry for entry in page if self._find_owner(entry.key) is None):
                         yield free
                     if page and (end := self._find_end_of_reservation(page[-1].key)) > max(page[-1].key, passed):
@@ -289,34 +290,42 @@ class _GuardedTarget(PrefixView):
             await self._whole.ensure_tags(key, tags, etag=etag)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        """Deletes the objects, except those that were reserved since they were listed."""
-        _ = await self._load_sources()
+        """Deletes the objects, except those that were reserved since they were listed, or may be another mirror's."""
+        neighbors = await self._load_neighbors()
         self._reservations = await self._refresh()
-        owners = {entry.key: owner for entry in objects if (owner := self._find_owner(entry.key))}
-        free = [entry for entry in objects if entry.key not in owners]
-        kept = (Undeleted(key=key, why=f"it belongs to {owner}") for key, owner in owners.items())
-        return (*kept, *(await super().delete(free) if free else ()))
+
+        def find_objection(key: str) -> str | None:
+            if owner := self._find_owner(key):
+                return f"it belongs to {owner}"
+            return next((f"it {other.describe()}" for other in neighbors if key.startswith(other.prefix)), None)
+
+        kept = {entry.key: why for entry in objects if (why := find_objection(entry.key))}
+        free = [entry for entry in objects if entry.key not in kept]
+        return (
+            *(Undeleted(key=key, why=why) for key, why in kept.items()),
+            *(await super().delete(free) if free else ()),
+        )
 
     async def _require_own(self, key: str) -> None:
         if owner := self._find_owner(key):
             raise Conflict(OVERLAP, f"in the target, this key belongs to {owner}")
-        for job, (prefix, open_source) in (await self._load_sources()).items():
+        for other in await self._load_neighbors():
             with suppress(NotFound):  # that mirror's source bucket or remote has been deleted
-                if key.startswith(prefix) and await (await open_source()).find(key):
-                    raise Conflict(OVERLAP, f"in the target, this key belongs to mirror {job_name(job)}")
+                if other.open_source and key.startswith(other.prefix) and await (await other.open_source()).find(key):
+                    raise Conflict(OVERLAP, f"in the target, this key {other.describe()}")
 
-    async def _load_sources(self) -> _Sources:
+    async def _load_neighbors(self) -> Sequence[_Neighbor]:
         """Raises Conflict remote.overlap if an earlier mirror forbids any change."""
         async with self._finding:
             if self._refusal is not None:
                 raise self._refusal.with_traceback(None)
-            if self._sources is None:
+            if self._neighbors is None:
                 try:
-                    self._sources = await self._find_sources()
+                    self._neighbors = await self._find_neighbors()
                 except Conflict as error:
                     self._refusal = error
                     raise
-            return self._sources
+            return self._neighbors
 
     def _find_owner(self, key: str) -> str | None:
         return next((reservation.owner for reservation in self._reservations if reservation.holds(key)), None)
@@ -327,8 +336,8 @@ class _GuardedTarget(PrefixView):
         return next((prefix + _LAST_CHARACTER for prefix in prefixes if key.startswith(prefix)), "")
 
 
-async def _find_no_sources() -> _Sources:
-    return {}
+async def _find_no_neighbors() -> Sequence[_Neighbor]:
+    return ()
 
 
 def _check_versions(spec: MirrorSpec, reservations: Sequence[Reservation]) -> None:
@@ -336,11 +345,6 @@ def _check_versions(spec: MirrorSpec, reservations: Sequence[Reservation]) -> No
     for reservation in reservations:
         if spec.versions and not reservation.is_retired:
             raise make_overlap_error(_describe_target(spec), reservation.owner, hint="choose another bucket or prefix")
-
-
-async def _list_writes(bucket: RemoteBucket, prefix: str) -> set[tuple[str, str, int]]:
-    page = await read_first_page(bucket, prefix=prefix, after="")
-    return {(entry.key, entry.etag, entry.modified_unix_ms) for entry in page}
 
 
 def _describe_target(spec: MirrorSpec) -> str:

@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError, Unavailable
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unavailable
 from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
@@ -152,8 +152,8 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
         with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
             await target.delete(listed)
     else:
-        await target.delete(listed)
-    assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else set())
+        assert len(await target.delete(listed)) == is_down
+    assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else {"stray"} if is_down else set())
 
 
 @pytest.mark.parametrize("earlier_target", ["the same", "another", "another, and uploads are refused"])
@@ -177,19 +177,118 @@ async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty
     assert set(await held(sides.far)) == (set() if is_same else {"ours"})
 
 
-async def test_upload_that_the_other_address_did_not_answer_for_is_repeated(monkeypatch):
-    sides = await TwoSides(ManualClock()).open()
-    earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no"})
-    monkeypatch.setattr(
-        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
-    )
-    sides.far.parts, guard = (
-        AsyncMock(side_effect=[Unavailable("remote.unreachable", "down"), ()]),
-        build_guard(sides, []),
-    )
-    await guard.protect(read_spec(ARGUMENTS), 2, sides.far)
+class TwoAddresses:
+    """An earlier mirror that keeps all objects, at the remote `alias`, whose faults do not affect the other remote."""
+
+    async def open(self, monkeypatch, *, is_same, here="dst"):
+        self.sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
+        earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no", "here": here})
+        mirrors = [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+        monkeypatch.setattr(target_guard, "list_mirrors", lambda _: mirrors)
+        self.targets = {self.sides.far, self.sides.far if is_same else elsewhere.far}
+        reached = self.sides.far if is_same else elsewhere.far
+        self.alias, self.failure = SimpleNamespace(pages=reached.pages, parts=reached.parts), None
+        self.sides.there, self.guard = self.open_remote, build_guard(self.sides, [])
+        await fill(self.sides.near, {"a": b"1"})
+        return self
+
+    async def open_remote(self, between):
+        if between.remote == "alias" and self.failure:
+            raise self.failure
+        return self.alias if between.remote == "alias" else self.sides.far
+
+    async def keep(self, key):
+        for target in self.targets:
+            await fill(target, {key: b"kept"})
+
+    async def run_later_mirror(self):
+        target = await self.guard.protect(read_spec(ARGUMENTS), 2, self.sides.far)
+        await fill(target, {"a": b"1"})
+        return await prune(self.sides, target)
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+@pytest.mark.parametrize(
+    "failure",
+    [
+        Unavailable("remote.unreachable", "down"),
+        PermissionDenied("remote.denied", "denied"),
+        NotFound("remote.unknown", "no such remote"),
+        TimeoutError(),
+    ],
+)
+async def test_deletions_wait_and_copies_go_on_while_the_other_address_fails(monkeypatch, is_same, failure):
+    two = await TwoAddresses().open(monkeypatch, is_same=is_same)
+    await two.keep("old")
+    two.failure = failure
+    assert "mirror j1 fail for now" in (await two.guard.check(read_spec(ARGUMENTS)))[0]
+    tally = await two.run_later_mirror()
+    assert (tally.deleted, tally.trouble_count, set(await held(two.sides.far))) == (0, 1, {"a", "old"})
+    assert "may belong to mirror j1: remote alias" in tally.troubles[0].why
+
+    two.failure = None
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
+        await two.run_later_mirror()
+    assert ("old" in await held(two.sides.far)) == is_same
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+@pytest.mark.parametrize("is_empty", [True, False])
+@pytest.mark.parametrize("refused", ["parts", "begin_upload"])
+async def test_keys_without_multipart_permissions_tell_the_servers_apart(monkeypatch, is_same, is_empty, refused):
+    two = await TwoAddresses().open(monkeypatch, is_same=is_same)
+    if not is_empty:
+        await two.keep("old")
+    refusal = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied"))
+    setattr(two.alias if refused == "parts" else two.sides.far, refused, refusal)
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1") if is_same else nullcontext():
+        assert (await two.run_later_mirror()).trouble_count == 0
+    assert set(await held(two.sides.far)) == ({"a"} if not is_same else set() if is_empty else {"old"})
+    refusal.assert_awaited_once()
+
+
+async def test_deletions_wait_if_no_test_can_be_written(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+    await two.keep("old")
+    two.sides.far.put = two.sides.far.begin_upload = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied"))
+    tally = await prune(two.sides, await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far))
+    assert (tally.deleted, tally.trouble_count) == (0, 1)
+
+
+@pytest.mark.parametrize("proof", ["listings", "upload", "no such bucket"])
+async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(monkeypatch, proof):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    if proof == "listings":
+        await fill(two.sides.far, {"a": b"1"})
+    two.failure = NotFound("remote.no_such_bucket", "none") if proof == "no such bucket" else None
+    await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
+    await two.keep("old")
+    two.failure = Unavailable("remote.unreachable", "down")
+    assert (await two.run_later_mirror()).deleted == 1
+
+
+async def test_first_copy_of_the_earlier_mirror_is_no_proof_of_another_server(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+
+    async def copy_and_list(**options):
+        await two.keep("old")
+        async for page in two.sides.far.pages(**options):
+            yield page
+
+    two.alias.pages = copy_and_list
     with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
-        await guard.protect(read_spec(ARGUMENTS), 2, sides.far)
+        await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
+
+
+async def test_keys_of_the_earlier_source_are_not_overwritten_while_its_address_is_down(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=True, here="other")
+    await two.keep("a")
+    two.failure = Unavailable("remote.unreachable", "down")
+    target = await two.guard.protect(read_spec(ARGUMENTS | {"delete": "no"}), 2, two.sides.far)
+    await fill(target, {"free": b"2"})
+    with pytest.raises(Conflict, match="may belong to mirror j1"):
+        await fill(target, {"a": b"2"})
+    assert await held(two.sides.far) == {"a": b"kept", "free": b"2"}
 
 
 def test_single_key_overlaps_its_prefixes_but_no_longer_key():

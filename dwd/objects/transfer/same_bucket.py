@@ -1,0 +1,103 @@
+"""Tests whether two addresses lead to one bucket.
+
+Each test returns True or False only if it has proof. An address that is down, or that refuses the test, proves nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+
+from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
+from dwd.objects.bodies import GivenBody
+from dwd.objects.s3client.core.features import PROBE_NAME
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.transfer.lookup import read_first_page
+
+PROBE_SECONDS = 5.0
+"""How long to wait for the remote of another job, whose outage must not stop a mirror."""
+_ABSENT = frozenset({"remote.no_such_upload", "remote.no_such_bucket"})
+
+Opener = Callable[[], Awaitable[RemoteBucket]]
+
+
+@frozen
+class Unproven:
+    """The result of a test that could not be made."""
+
+    why: str
+
+
+async def compare_listings(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven | None:
+    """Returns whether both buckets list the same writes, or None if there are none to compare.
+
+    Raises only the errors of `bucket`. It is listed twice, so that a concurrent write is not taken for a difference.
+    """
+
+    async def list_writes(listed: RemoteBucket) -> set[tuple[str, str, int]]:
+        page = await read_first_page(listed, prefix=prefix, after="")
+        return {(entry.key, entry.etag, entry.modified_unix_ms) for entry in page}
+
+    before = await list_writes(bucket)
+    try:
+        async with asyncio.timeout(PROBE_SECONDS):
+            theirs = await list_writes(await open_other())
+    except (DwError, TimeoutError) as error:
+        return _interpret_failure(error)
+    after = await list_writes(bucket)
+    if not (unchanged := before & after):
+        return False if theirs and not before and not after else None
+    last_key = max(theirs, default=("",))[0]
+    return bool(unchanged & theirs) and all(key > last_key for key, *_ in unchanged - theirs)
+
+
+async def shares_uploads(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
+    """Returns whether the other bucket knows an empty upload that is begun in this one. The upload is aborted."""
+    key = _name_probe(prefix)
+    try:
+        upload = await bucket.begin_upload(key)
+    except DwError as error:
+        return Unproven(why=error.message)
+    try:
+        async with asyncio.timeout(PROBE_SECONDS):
+            _ = await (await open_other()).parts(key, upload)
+    except (DwError, TimeoutError) as error:
+        return _interpret_failure(error)
+    finally:
+        with suppress(DwError):  # credentials that may only write must not stop the caller
+            await bucket.abort_upload(key, upload)
+    return True
+
+
+async def shares_objects(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
+    """Returns whether the other bucket lists a small object that is written to this one. The object is deleted.
+
+    Unlike `shares_uploads`, this needs only the permissions of any mirror, but a bucket with versioning keeps a trace.
+    """
+    key, content = _name_probe(prefix), secrets.token_hex().encode()
+    try:
+        etag = await bucket.put(key, GivenBody(content))
+    except DwError as error:
+        return Unproven(why=error.message)
+    try:
+        async with asyncio.timeout(PROBE_SECONDS), aclosing((await open_other()).pages(prefix=key)) as pages:
+            return any(entry.etag == etag for entry in await anext(pages, ()))
+    except (DwError, TimeoutError) as error:
+        return _interpret_failure(error)
+    finally:
+        with suppress(DwError):
+            _ = await bucket.delete([RemoteObject(key=key, size=len(content), etag=etag, modified_unix_ms=0)])
+
+
+def _name_probe(prefix: str) -> str:
+    """Returns the same key each time, so that tests which cannot clean up leave only one behind."""
+    return f"{prefix}{PROBE_NAME}{0:016x}"
+
+
+def _interpret_failure(error: DwError | TimeoutError) -> bool | Unproven:
+    if isinstance(error, DwError):
+        return False if error.code in _ABSENT else Unproven(why=error.message)
+    return Unproven(why=f"no answer within {PROBE_SECONDS:.0f} s")
