@@ -41,6 +41,7 @@ TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 RESTORE_PACING = _gate(22, "A restore can have a bandwidth limit and take named buckets first, and records its speed.")
 SELECTIVE_RESTORES = _gate(22, "A restore can take only listed or damaged versions.")
 LAYOUT_GAPS = _gate(22, "Any unused layout can retire, even if an older one is still in use.")
+CONTROL_CHANGES = _gate(22, "Continuous backups of many users or buckets save only those that changed.")
 
 # Series 1.4
 APPROVAL_DELAY = _gate(21, "Operations that remove protection can wait for an approval.")

@@ -8,7 +8,7 @@ Invariant: a name is in the journal only after its change has been committed.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping
 from enum import Enum
 from itertools import islice
@@ -35,6 +35,8 @@ class Subject(Enum):
     """An access key's row, IAM attributes or replicated state."""
     ENTITY = "entity"
     """The attributes of an IAM policy, identity provider, group or role."""
+    RECORDS = "records"
+    """The records whose paths begin with one name. They change too often for the journal, and are only counted."""
 
 
 Name = tuple[Subject, str]
@@ -71,14 +73,22 @@ class ChangeJournal:
     def __init__(self) -> None:
         self._names = deque[Name](maxlen=NAMES_MAX)
         self._position = 0
+        self._record_changes = Counter[str]()
+        """How often records changed, by the first name in their paths, or under "" if that is unknown."""
 
     def record(self, parts: frozenset[Part]) -> None:
         if isinstance(parts, Touched):
-            self._names.extend(parts.names)
-            self._position += len(parts.names)
-        elif parts & _NAMED_PARTS:
+            self._names.extend(names := [name for name in parts.names if name[0] is not Subject.RECORDS])
+            self._position += len(names)
+            self._record_changes.update(name for subject, name in parts.names if subject is Subject.RECORDS)
+            return
+        self._record_changes[""] += Part.RECORDS in parts
+        if parts & _NAMED_PARTS:
             self._names.clear()
             self._position += 1
+
+    def count_record_changes(self, kind: str) -> int:
+        return self._record_changes[""] + self._record_changes[kind.partition("/")[0]]
 
     def list_since(self, position: int | None) -> Changes:
         if position is None or self._position - position > len(self._names):
@@ -112,6 +122,8 @@ def list_names_in_rows(rows_by_table: Mapping[str, Iterable[Row]]) -> set[Name]:
                 names.update(name for row in rows for name in ((Subject.KEY, row[0]), (Subject.USER, row[1])))
             case "iam":
                 names.update((_ENTITIES.get(row[0], Subject.ENTITY), row[1]) for row in rows)
+            case "records":
+                names.update((Subject.RECORDS, row[0].partition("/")[0]) for row in rows)
             case "quotas":
                 names.update((_HOLDERS[row[0]], row[1]) for row in rows if row[0] in _HOLDERS)
             case "accounts":

@@ -482,6 +482,11 @@ class ControlView:
         with self._prepared_lock:
             return self._journal.list_since(since)
 
+    def record_revision(self, kind: str) -> int:
+        """Returns a number that rises whenever a record of this kind may have changed. Call it before reading them."""
+        with self._prepared_lock:
+            return self._journal.count_record_changes(kind)
+
     def prepare(self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
         """Returns a mapping that calls `compute` once for each key, and again only after one of `parts` has changed.
 

@@ -6,9 +6,12 @@ This is called the control state, because the control Raft group stores it.
 from __future__ import annotations
 
 import json
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from dataclasses import replace
+from itertools import product
+from operator import attrgetter
 
 from dwd.api.admin.kinds.declaration import load_kinds
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
@@ -16,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.keys import Level, split_key
-from dwd.base.work import collect
+from dwd.base.work import Work, collect
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import (
@@ -32,7 +35,7 @@ from dwd.features.backup.core.saved_control import (
 from dwd.features.backup.saved_kinds import collect_record_rules, collect_saved_kinds
 from dwd.meta.core.control.backup_rules import LeftOut, Saved
 from dwd.meta.core.control.commands import Holder
-from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.iam.entities import CREATED, Entity
 from dwd.meta.core.control.queries import ListApiTokens, ListNamedKeys, ListRemotes
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.rows import ApiTokenRow, BucketRow, RemoteRow, Standing
@@ -51,6 +54,11 @@ RECORDS_A_TURN = 200
 FRAMEWORKS = frozenset(switch.name for switch in ENABLED.values())
 SAVED_PARTS = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Part.REMOTES, Part.QUOTAS})
 _MIRROR = "bucket.mirror"
+_NAMED_ENTITIES = tuple(kind for kind in Entity if not kind.has_own_table)
+_get_entity_key = attrgetter("kind", "name")
+
+_RecordsByKind = dict[str, tuple[int, list[SavedRecord]]]
+"""The records of each kind, with the kind's revision from before they were read."""
 
 
 @frozen
@@ -79,6 +87,7 @@ class ControlReader:
         self._rest = SavedControl()
         self._rest_revisions: dict[str, object] = {}
         self._entities_position: int | None = None
+        self._records: _RecordsByKind = {}
 
     def read_revision(self) -> int:
         """Returns a number that rises whenever the state may have changed."""
@@ -143,11 +152,13 @@ class ControlReader:
             rest = replace(rest, remotes=tuple(_snapshot_remote(dr, row) for row in remotes.remotes))
         if "tokens" in changed:
             rest = replace(rest, tokens=tuple([token async for token in _list_tokens(dr)]))
-        if changes.entities or not changes.is_complete:
+        if not changes.is_complete:
             entities = await run_in_steps(collect(_snapshot_iam_entities(view), BUCKETS_A_TURN))
             rest = replace(rest, entities=tuple(entities))
+        elif changes.entities:
+            rest = replace(rest, entities=await run_in_steps(_update_entities(view, rest.entities, changes.entities)))
         if "records" in changed:
-            rest = replace(rest, records=await snapshot_records(dr))
+            rest = replace(rest, records=await _read_changed_records(dr, self._records))
         self._rest, self._rest_revisions, self._entities_position = rest, revisions, changes.position
         return replace(
             rest,
@@ -206,14 +217,25 @@ async def snapshot_records(dr: DrContext) -> SavedRecords:
 
     The result also lists what a backup leaves out.
     """
+    return await _read_changed_records(dr, {})
+
+
+async def _read_changed_records(dr: DrContext, known: _RecordsByKind) -> SavedRecords:
+    """Works like `snapshot_records`, but takes the kinds that have not changed from `known`, which it updates."""
     _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
     for kind, rule in collect_saved_kinds().items():
-        async for row in iter_local_records(dr, kind):
-            try:
-                records.append(decrypt_record(dr, row, rule))
-            except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
-                left_out.append(f"the damaged record {row.path}")
+        revision, of_kind = known.get(kind, (-1, []))
+        if (current := dr.meta.view.record_revision(kind)) != revision:
+            of_kind = []
+            async for row in iter_local_records(dr, kind):
+                try:
+                    of_kind.append(decrypt_record(dr, row, rule))
+                except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
+                    left_out.append(f"the damaged record {row.path}")
+                    current = -1
+            known[kind] = (current, of_kind)
+        records += of_kind
     return SavedRecords(records=tuple(records), left_out=tuple(left_out))
 
 
@@ -305,6 +327,21 @@ def _snapshot_iam_entities(view: ControlView) -> Iterator[SavedEntity]:
         for name in view.iam_names(kind):
             if attributes := view.iam_attributes(kind, name):
                 yield SavedEntity(kind=kind, name=name, iam=tuple(attributes.items()))
+
+
+def _update_entities(
+    view: ControlView, known: tuple[SavedEntity, ...], names: Iterable[str]
+) -> Work[tuple[SavedEntity, ...]]:
+    """Reads the entities of any kind that have these names again."""
+    entities = list(known)
+    for number, (name, kind) in enumerate(product(names, _NAMED_ENTITIES), 1):
+        start, end = (find(entities, (kind, name), key=_get_entity_key) for find in (bisect_left, bisect_right))
+        attributes = view.iam_attributes(kind, name)
+        entity = SavedEntity(kind=kind, name=name, iam=tuple(attributes.items()))
+        entities[start:end] = [entity] if CREATED in attributes else []
+        if not number % BUCKETS_A_TURN:
+            yield
+    return tuple(entities)
 
 
 async def _list_tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:

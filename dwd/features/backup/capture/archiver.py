@@ -15,6 +15,7 @@ import structlog
 from dwd.base.errors import Conflict, DwError, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
 from dwd.base.units import DAY_MS, MIB
+from dwd.features.backup.capture.control_archiver import ControlArchiver
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.intervals import MARKER_SECONDS, RELOAD_SECONDS, Collector, archive_interval
@@ -42,7 +43,6 @@ from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.control_json import encode_control
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.pace import Pace
@@ -56,7 +56,6 @@ from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, HoldRow, TrimHistory
-from dwd.runtime.turns import run_in_steps
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
@@ -210,6 +209,7 @@ class Shipper:
         self._dr, self._name, self._policy, self._track = dr, name, policy, track
         self._hold = Hold(dr, track.hold, shards_of(dr, track.source.scope))
         self._watcher = ScopeWatcher(dr, track.source.scope, archiving=True)
+        self._control_archiver = ControlArchiver(dr, name, track.archive, track.source.scope)
         self._pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=False)
         self._opened: tuple[int, Repository] | None = None
         self._shipped: tuple[Stamp, SavedControl] | None = None
@@ -273,9 +273,10 @@ class Shipper:
             await self._watcher.look()
             control = self._watcher.control
             digest = record.value.control
+            if shipped and shipped[0] != last_backup:  # so that older snapshots go with older backups
+                self._control_archiver.start_over()
             if shipped != (last_backup, control):
-                saved, digest = await run_in_steps(encode_control(control, dr.fingerprints))
-                await writer.archive_control_state(self._name, self._track.archive, cut, saved)
+                digest = await self._control_archiver.write(writer, cut, control)
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in shards_by_stream(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
@@ -300,6 +301,7 @@ class Shipper:
     async def _open_writer(self, lease: repo_lock.RepoLease, *, reopen: bool) -> Writer:
         dr, repo = self._dr, self._policy.repo
         if self._opened is None or self._opened[0] != lease.generation or reopen:
+            self._control_archiver.start_over()
             self._opened = (lease.generation, await open_named_repo(dr, repo))
             self._next_reload = self._postpone(self._opened[1], RELOAD_SECONDS)
         repository = self._opened[1]

@@ -14,9 +14,11 @@ from dwd.base.json_form import to_json
 from dwd.features.backup.capture.policy_cursors import control_digest
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import ControlReader, Outdated, run_through, snapshot_control
-from dwd.features.backup.core.control_json import hash_item, iter_json_pieces
+from dwd.features.backup.core.control_changes import split_lists
+from dwd.features.backup.core.control_json import hash_item, iter_json_pieces, subtract_fingerprints
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
+from dwd.runtime.turns import run_in_steps
 
 REREAD_MAX = 200
 """Up to this many buckets and users are all read again after a change, while a saved state has no known fingerprint.
@@ -34,8 +36,8 @@ class ControlDrift:
         self._buckets: dict[str, int] = {}
         self._sum = 0
         """The sum of the hashes of all users and buckets."""
-        self._rest: tuple[SavedControl | None, int] = (None, 0)
-        """The state without users and buckets, and its hash."""
+        self._rest = (SavedControl(), hash_item(to_json(SavedControl())))
+        """The state without users and buckets, and its fingerprint."""
         self._saved: dict[bytes, int | None] = {}
         """The fingerprints of the digests last asked about. None means that the state differed when it was all read."""
         self._bucket_digest = (-1, b"")
@@ -69,18 +71,22 @@ class ControlDrift:
     async def _read_all(self, outdated: Outdated) -> None:
         """Hashes every user and bucket, and learns the fingerprint of the digest that this state has."""
         self._users, self._buckets, self._sum = {}, {}, 0
-        rest, digest = await self._reader.read_rest(outdated), hashlib.sha256()
-        self._rest = (rest, hash_item(encoded := to_json(rest)))
-        users = self._update(self._users, self._reader.iter_users(outdated))
-        buckets = self._update(self._buckets, self._reader.iter_buckets(outdated))
-        await run_through(map(digest.update, iter_json_pieces(encoded, users, buckets)))
+        await self._read_rest(outdated)
+        (rest, items), digest = split_lists(self._rest[0]), hashlib.sha256()
+        lists: dict[str, Iterable[bytes]] = {name: map(to_json, items[name]) for name in items}
+        lists["users"] = self._update(self._users, self._reader.iter_users(outdated))
+        lists["buckets"] = self._update(self._buckets, self._reader.iter_buckets(outdated))
+        await run_through(map(digest.update, iter_json_pieces(rest, lists)))
         self._dr.fingerprints.add(digest.digest(), self._sum + self._rest[1])
 
     async def _read_changes(self, outdated: Outdated) -> None:
         await run_through(self._update(self._buckets, self._reader.iter_buckets(outdated)))
         await run_through(self._update(self._users, self._reader.iter_users(outdated)))
-        if (rest := await self._reader.read_rest(outdated)) != self._rest[0]:
-            self._rest = (rest, hash_item(to_json(rest)))
+        await self._read_rest(outdated)
+
+    async def _read_rest(self, outdated: Outdated) -> None:
+        rest, (earlier, fingerprint) = await self._reader.read_rest(outdated), self._rest
+        self._rest = (rest, fingerprint + await run_in_steps(subtract_fingerprints(rest, earlier)))
 
     def _update(self, hashes: dict[str, int], items: Iterable[tuple[str, object]]) -> Iterator[bytes]:
         """Replaces the hashes of these users or buckets, and yields the JSON of those that exist."""

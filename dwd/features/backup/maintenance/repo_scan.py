@@ -383,7 +383,7 @@ class RepoScan:
         async def read(what: Segment | ControlEntry) -> None:
             paths.add(what.path)
             try:
-                paths.update(await self._list_segment_files(what) if isinstance(what, Segment) else ())
+                paths.update(await self._list_segment_files(what) if isinstance(what, Segment) else what.needed_paths)
             except (Corrupt, VersionRefused) as error:
                 self._record_finding(error, f"{error.message} (needed by {user})")
 

@@ -6,12 +6,16 @@ The changes are stored in files called segments. A stamp is the timestamp of a c
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import Stamp
-from dwd.features.backup.repository.core.damage import make_missing_error
+from dwd.base.json_form import from_json, to_json
+from dwd.features.backup.core.control_changes import ControlChanges, apply_changes
+from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
@@ -176,3 +180,20 @@ async def find_control_paths(repository: Repository, manifest: Manifest, stamp: 
     if named > since:
         raise make_missing_error(f"{folder}{named:016x}-*")
     return [path, *following]
+
+
+async def load_control(repository: Repository, path: str) -> bytes:
+    """Returns the JSON of a backup's or an archived control state. Raises Corrupt or VersionRefused."""
+    plain, entry = await repository.load(path), parse_archive_path(path)
+    if not isinstance(entry, ControlEntry) or entry.base is None:
+        return plain
+    base_path = entry.base.path
+    base = await repository.load(base_path)
+
+    def apply() -> bytes:
+        changes = from_json(ControlChanges, plain)
+        if hashlib.sha256(base).digest() != changes.base_digest:
+            raise make_damaged_error(base_path, f"is not the snapshot that {path} changes")
+        return to_json(apply_changes(from_json(SavedControl, base), changes))
+
+    return await asyncio.to_thread(apply)

@@ -33,7 +33,7 @@ async def list_needed_files(repository: Repository, what: Manifest | Segment | C
     if isinstance(what, Segment) and what.last > what.after:
         packs, _ = await read_segment(repository, what)
         return [*packs, what.path]
-    return [what.path]
+    return what.needed_paths if isinstance(what, ControlEntry) else [what.path]
 
 
 async def add_backup_files(repository: Repository, files: TreeFiles, manifest: Manifest) -> None:

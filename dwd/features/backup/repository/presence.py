@@ -17,7 +17,14 @@ from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.nodes import SMALL_RUNS_MAX, Root
 from dwd.features.backup.repository.core.placed_rows import pack_path
-from dwd.features.backup.repository.core.segments import Segment, read_control_stamp, read_segment_packs, shard_folder
+from dwd.features.backup.repository.core.segments import (
+    ControlEntry,
+    Segment,
+    parse_archive_path,
+    read_control_stamp,
+    read_segment_packs,
+    shard_folder,
+)
 from dwd.features.backup.repository.core.values import Manifest, Tree, numbered_path
 from dwd.features.backup.repository.protection import find_lost_files
 from dwd.features.backup.repository.reader import Reader
@@ -84,10 +91,15 @@ class PresenceCheck:
             await files.add_paths(read_segment_packs(plain), 1)
         await files.add_paths([suspect] if suspect.startswith("packs/") else [], 1)
         await self._check_files(files, lists=True)
-        await repository.load((await find_control_paths(repository, manifest, min(ends), named))[0])
+        await self._check_control((await find_control_paths(repository, manifest, min(ends), named))[0])
         self.reached = min(ends)
         if holes:
             raise holes[0]
+
+    async def _check_control(self, path: str) -> None:
+        entry = parse_archive_path(path)
+        for needed in entry.needed_paths if isinstance(entry, ControlEntry) else [path]:
+            await self._repository.load(needed)
 
     async def _list_outer_files(self, top: Root | Tree) -> list[str]:
         if isinstance(top, Tree):

@@ -27,6 +27,7 @@ from dwd.features.backup.repository.archive import (
     find_archive_end,
     find_control_paths,
     is_archive_pruned,
+    load_control,
     load_segments,
 )
 from dwd.features.backup.repository.chain import Chain, read_chain, read_manifest_or_stub
@@ -234,7 +235,8 @@ async def read_named_key_states(reader: Reader, manifest: Manifest) -> dict[str,
 
     async def read_states(base: Manifest, stamp: Stamp) -> tuple[Stamp, tuple[tuple[str, Standing], ...]]:
         paths = await find_control_paths(repository, base, stamp, Stamp(0)) if base.positions else [base.control]
-        return stamp, (await asyncio.to_thread(from_json, SavedControl, await repository.load(paths[-1]))).named_keys
+        control = await load_control(repository, paths[-1])
+        return stamp, (await asyncio.to_thread(from_json, SavedControl, control)).named_keys
 
     own, stamp = await reader.latest(policy=manifest.policy)
     states = [await read_states(own, stamp)]

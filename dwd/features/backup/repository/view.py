@@ -14,6 +14,7 @@ from dwd.base.estimates import Work
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB, MIB
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, Span, VersionName
+from dwd.features.backup.repository.archive import load_control
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error
 from dwd.features.backup.repository.core.nodes import Partition, Root, Run
@@ -73,14 +74,14 @@ class View:
 
     async def control(self) -> bytes:
         """Returns the newest control state saved at or before the stamp."""
-        return await self._repository.load(self._control_paths[0])
+        return await load_control(self._repository, self._control_paths[0])
 
     async def read_next_control_state(self) -> bytes | None:
         """Returns the first control state archived after the stamp, or None.
 
         A bucket that was created just before the stamp may appear only in this state.
         """
-        return await self._repository.load(self._control_paths[1]) if self._control_paths[1:] else None
+        return await load_control(self._repository, self._control_paths[1]) if self._control_paths[1:] else None
 
     async def versions(
         self, scope: Scope = EVERYTHING, *, after: VersionName | None = None

@@ -213,7 +213,7 @@ class Writer:
             [segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)])
         )
 
-    async def archive_control_state(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
+    async def archive_control_state(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> ControlEntry:
         """Archives the cluster-wide metadata, such as buckets and users, as of the timestamp `stamp`.
 
         Later segments reference this snapshot, so that its loss is detected.
@@ -222,11 +222,26 @@ class Writer:
         async for file in self.repository.target.files(control_folder(policy, hold)):
             if isinstance(entry := parse_archive_path(file.path), ControlEntry) and entry.stamp < stamp:
                 previous = entry.stamp
-        path = ControlEntry(policy=policy, hold=hold, stamp=stamp, previous=previous).path
+        await self._store_control(
+            new := ControlEntry(policy=policy, hold=hold, stamp=stamp, previous=previous), control
+        )
+        return new
+
+    async def archive_control_changes(self, base: ControlEntry, stamp: Stamp, changes: bytes) -> bool:
+        """Works like `archive_control_state` for changes to a snapshot. Returns False if the target has lost that."""
+        folder, previous, has_base = control_folder(base.policy, base.hold), base.stamp, False
+        async for file in self.repository.target.files(folder, after=f"{folder}{base.stamp:016x}"):
+            if isinstance(entry := parse_archive_path(file.path), ControlEntry) and entry.stamp < stamp:
+                previous, has_base = entry.stamp, has_base or (entry == base and file.size > 0)
+        if has_base:
+            await self._store_control(replace(base, stamp=stamp, previous=previous, base=base), changes)
+        return has_base
+
+    async def _store_control(self, entry: ControlEntry, plain: bytes) -> None:
         await self._check_still_owner()
-        await self._store_at(path, control)
-        self._controls[policy, hold] = stamp
-        await self._apply_object_lock([path], stamp)
+        await self._store_at(entry.path, plain)
+        self._controls[entry.policy, entry.hold] = entry.stamp
+        await self._apply_object_lock(entry.needed_paths, entry.stamp)
 
     async def store(self, folder: str, plain: bytes) -> str:
         """Writes a file that is named by its content and the configuration's generation, and returns its path."""

@@ -4,6 +4,7 @@ The names say which changes a file covers, so a listing is enough to tell what c
 
     archive/POLICY/HOLD/SHARD/LAST-WATERMARK-AFTER   a segment, which holds a range of changes (see `Segment`)
     archive/POLICY/HOLD/control/STAMP-PREVIOUS       a snapshot of the control state (buckets, users and settings)
+    archive/POLICY/HOLD/control/STAMP-PREVIOUS-BASE  the control state as changes to the snapshot named BASE
 
 HOLD is the archive's number. Every number in a name has 16 hex digits.
 
@@ -26,7 +27,7 @@ from dwd.features.backup.repository.core.rows import Row, encode_row, join_field
 _POLICY = r"([A-Za-z0-9_][A-Za-z0-9_.-]{0,127})"
 _NUMBER = r"([0-9a-f]{16})"
 _SEGMENT = re.compile(f"archive/{_POLICY}/{_NUMBER}/{_NUMBER}/{_NUMBER}-{_NUMBER}-{_NUMBER}")
-_CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}")
+_CONTROL = re.compile(f"archive/{_POLICY}/{_NUMBER}/control/{_NUMBER}-{_NUMBER}(?:-{_NUMBER}-{_NUMBER})?")
 
 
 @frozen
@@ -61,10 +62,18 @@ class ControlEntry:
     hold: int
     stamp: Stamp
     previous: Stamp
+    base: ControlEntry | None = None
+    """If the file holds only changes: the whole snapshot to which they apply."""
 
     @property
     def path(self) -> str:
-        return f"{control_folder(self.policy, self.hold)}{self.stamp:016x}-{self.previous:016x}"
+        stamps = (self.stamp, self.previous, *((self.base.stamp, self.base.previous) if self.base else ()))
+        return control_folder(self.policy, self.hold) + "-".join(f"{stamp:016x}" for stamp in stamps)
+
+    @property
+    def needed_paths(self) -> list[str]:
+        """The files from which this state is read. Its own comes last."""
+        return [self.base.path, self.path] if self.base else [self.path]
 
 
 def shard_folder(policy: str, hold: int, shard: int) -> str:
@@ -92,8 +101,9 @@ def parse_archive_path(path: str) -> Segment | ControlEntry | None:
         hold, shard, last, watermark, after = (int(digits, 16) for digits in match.groups()[1:])
         return Segment(policy=match[1], hold=hold, shard=shard, after=after, last=last, watermark=Stamp(watermark))
     if match := _CONTROL.fullmatch(path):
-        hold, stamp, previous = (int(digits, 16) for digits in match.groups()[1:])
-        return ControlEntry(policy=match[1], hold=hold, stamp=Stamp(stamp), previous=Stamp(previous))
+        hold, stamp, previous, *of_base = (Stamp(int(digits, 16)) for digits in match.groups()[1:] if digits)
+        base = ControlEntry(policy=match[1], hold=hold, stamp=of_base[0], previous=of_base[1]) if of_base else None
+        return ControlEntry(policy=match[1], hold=hold, stamp=stamp, previous=previous, base=base)
     return None
 
 

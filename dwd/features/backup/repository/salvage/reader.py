@@ -11,7 +11,7 @@ from typing import NamedTuple, cast
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import Scope
-from dwd.features.backup.repository.archive import FOR_EVER, find_archive_end, find_control_paths
+from dwd.features.backup.repository.archive import FOR_EVER, find_archive_end, find_control_paths, load_control
 from dwd.features.backup.repository.chain import Chain
 from dwd.features.backup.repository.core.damage import DAMAGE
 from dwd.features.backup.repository.core.nodes import Root
@@ -158,8 +158,8 @@ class _OtherBackups:
     async def read_control(self) -> tuple[bytes, str]:
         async for repository, path, stamp in self._iter_control_states():
             with self._repository.trying(repository):
-                when = format_stamp(stamp)
-                return await repository.load(path), f"the users, buckets and settings are those of {when}: review them"
+                control, when = await load_control(repository, path), format_stamp(stamp)
+                return control, f"the users, buckets and settings are those of {when}: review them"
         return _NO_CONTROL_STATE, "no users, access keys or settings are known, and new buckets get the defaults"
 
     async def _iter_control_states(self) -> AsyncIterator[tuple[Repository, str, Stamp]]:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from unittest.mock import Mock
 
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 
-from dwd.base.json_form import to_json
+from dwd.base.json_form import from_json, to_json
 from dwd.base.settings.frameworks import ENABLED, Framework
 from dwd.base.work import run_to_completion
 from dwd.features.backup import control
@@ -15,10 +17,13 @@ from dwd.features.backup.capture.control_drift import ControlDrift
 from dwd.features.backup.capture.policy_cursors import control_digest
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.control import snapshot_control
-from dwd.features.backup.core.control_json import Fingerprints, encode_control
+from dwd.features.backup.core.control_changes import ControlChanges, apply_changes, find_changes
+from dwd.features.backup.core.control_json import Fingerprints, encode_control, subtract_fingerprints, wrap_fingerprint
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.saved_control import SavedControl, SavedEntity, SavedRecord, SavedRecords, SavedUser
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.iam.entities import Entity, IamAttribute, IamEdit, Verb
+from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.control.state import Part
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
@@ -71,6 +76,12 @@ async def test_every_kind_of_change_is_followed_and_counts_as_unsaved(dr):
         edit(Entity.KEY, key.id, Verb.UPDATE, description="laptop"),
         edit(Entity.USER, "ann", Verb.UPDATE, description="customer"),
         edit(Entity.GROUP, "staff", Verb.CREATE, created="1"),
+        edit(Entity.POLICY, "staff", Verb.CREATE, created="2"),
+        edit(Entity.GROUP, "aides", Verb.CREATE, created="3"),
+        edit(Entity.GROUP, "staff", Verb.UPDATE, description="everybody"),
+        edit(Entity.POLICY, "staff", Verb.DELETE),
+        SetRecord(path="sql.view/a", body=b"{}"),
+        SetRecord(path="sql.view/a", body=b""),
         commands.SetAccessKeyState(access_key=key.id, standing=Standing.DISABLED),
         commands.SetUserState(name="bob", standing=Standing.DISABLED),
         commands.SetQuota(holder=commands.Holder.USER, name="bob", quota=quota),
@@ -137,3 +148,51 @@ async def test_deleted_bucket_and_its_owner_stay_until_they_are_forgotten(dr, is
     assert watcher.control == before
     watcher.forget_deleted()
     assert before != watcher.control == await snapshot_control(dr, Scope())
+
+
+async def test_changed_entity_and_kind_of_record_are_all_that_is_read(dr, monkeypatch):
+    groups = (edit(Entity.GROUP, name, Verb.CREATE, created="1") for name in ("aides", "staff"))
+    await send(dr, *groups, SetRecord(path="sql.view/a", body=b"{}"))
+    watcher = ScopeWatcher(dr, Scope())
+    await watcher.look()
+    attributes, records = Mock(wraps=dr.meta.view.iam_attributes), Mock(wraps=control.decrypt_record)
+    monkeypatch.setattr(dr.meta.view, "iam_attributes", attributes)
+    monkeypatch.setattr(control, "decrypt_record", records)
+    await send(dr, edit(Entity.GROUP, "staff", Verb.UPDATE, description="all"))
+    await send(dr, SetRecord(path="runbook.source/b", body=b"{}"), SetRecord(path="unsaved/c", body=b"{}"))
+    await watcher.look()
+    assert {call.args[1] for call in attributes.mock_calls if call.args[0] is Entity.GROUP} == {"staff"}
+    assert [call.args[1].path for call in records.mock_calls] == ["runbook.source/b"]
+    assert watcher.control == await snapshot_control(dr, Scope())
+
+
+@st.composite
+def states(draw):
+    """Lists in any order, which share most of their items with those of other states."""
+
+    def draw_items():
+        changed = draw(st.dictionaries(st.integers(0, 599), st.sampled_from(["", "new"]), max_size=4))
+        items = [
+            (f"n{n:03}", value) for n in range(draw(st.sampled_from([0, 3, 600]))) if (value := changed.get(n, "old"))
+        ]
+        return items[::-1] if draw(st.booleans()) else items
+
+    users = (SavedUser(name=name, admin=value == "new", standing=Standing.ENABLED) for name, value in draw_items())
+    entities = (SavedEntity(kind=Entity.GROUP, name=name, iam=(("a", value),)) for name, value in draw_items())
+    records = SavedRecords(records=tuple(SavedRecord(path=name, body=value.encode()) for name, value in draw_items()))
+    return SavedControl(
+        users=tuple(users),
+        entities=tuple(entities),
+        records=draw(st.sampled_from([records, None])),
+        as_minio=draw(st.booleans()),
+    )
+
+
+@settings(max_examples=40, deadline=None)
+@given(states(), states())
+def test_changes_rebuild_the_state_and_its_fingerprint(base, state):
+    changes, _ = run_to_completion(find_changes(base, b"digest", state))
+    assert apply_changes(base, from_json(ControlChanges, to_json(changes))) == state
+    known = Fingerprints()
+    old, new = (known.get(run_to_completion(encode_control(each, known))[1]) for each in (base, state))
+    assert known.get(wrap_fingerprint(old + run_to_completion(subtract_fingerprints(state, base)))) == new
