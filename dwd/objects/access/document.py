@@ -14,7 +14,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cache
+from functools import cache, lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_actions import KNOWN_TO_MINIO, expand_actions
@@ -33,13 +33,14 @@ from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, policy_error, reword_for_identity
 from dwd.objects.access.principals import EVERYONE, Named, read_principals
-from dwd.objects.access.texts import compile_matcher, list_variables
+from dwd.objects.access.texts import Match, compile_matcher, list_variables
 
 _OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
 VERSIONS = ("2008-10-17", "2012-10-17")
 
 _ARN = "arn:aws:s3:::"
 _OTHER_ARN = re.compile(r"arn:[a-z-]+:(?:(?!s3:)[a-z0-9-]+:[^:]*:[^:]*:|s3:[^:]*:[^:]+:(?:access|job|storage-lens))")
+_MATCHES_NOTHING = compile_matcher((), variables=False)
 _LOCATION = "s3:locationconstraint"
 _LISTENING = frozenset({Action.LISTEN_BUCKET_NOTIFICATION})
 _OPEN = re.compile(r"[*$]")
@@ -324,21 +325,37 @@ def _read_statement(
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
         raise policy_error(PolicyRule.GRAMMAR, "Invalid Sid in policy")
-    open_ended = cache(lambda: compile_matcher((text for text in patterns if text.endswith("*")), variables=variables))
+    matcher = compile_matcher(patterns, variables=variables)
+    open_ended = [text for text in patterns if text.endswith("*")]
     return Statement(
         label=sid or f"statement {number}",
         allows=allows,
         principals=read_principals(principals, others=others, denies=not allows),
-        actions=frozenset(Action) - actions if other_actions else actions,
-        resources=compile_matcher(patterns, variables=variables),
+        actions=_share_actions(frozenset(Action) - actions if other_actions else actions),
+        resources=matcher,
         resource_patterns=resources,
-        open_resources=lambda text, context: open_ended()(text, context),  # noqa: PLW0108  (compiled when first used)
+        open_resources=matcher
+        if len(open_ended) == len(patterns)
+        else _compile_on_use(open_ended, variables=variables),
         other_resources=other_resources,
         conditions=conditions,
         keys=keys,
         is_extended=not all(named.values()) or len(resources) < len(arns) or _LOCATION in keys,
         names_listening=_LISTENING in named.values(),
     )
+
+
+def _compile_on_use(patterns: list[str], *, variables: bool) -> Match:
+    if not patterns:
+        return _MATCHES_NOTHING
+    compile_once = cache(lambda: compile_matcher(patterns, variables=variables))
+    return lambda text, context: compile_once()(text, context)  # noqa: PLW0108
+
+
+@lru_cache(maxsize=256)
+def _share_actions(actions: frozenset[Action]) -> frozenset[Action]:
+    """Returns an equal set that other statements use too. The garbage collector visits each object of each policy."""
+    return actions
 
 
 def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Action]:

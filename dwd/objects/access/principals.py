@@ -74,10 +74,13 @@ def parse_role_name(arn: str) -> str:
     return match[1] if (match := _ROLE.fullmatch(arn)) else ""
 
 
+_ALL = Named(everyone=True)
+
+
 def read_principals(given: object, *, others: bool, denies: bool = False) -> Named:
     """Parses Principal, or NotPrincipal if `others` is set. Raises InvalidArgument access.malformed_policy."""
     if given == EVERYONE:
-        return Named(everyone=True, others=others)
+        return Named(everyone=True, others=True) if others else _ALL
     if not isinstance(given, dict) or not given:
         raise _build_principal_error(given)
     everyone = False
