@@ -6,7 +6,6 @@ Hazard: a disconnected node never learns of revoked keys, so authentication must
 from __future__ import annotations
 
 import asyncio
-import re
 import threading
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Container, Hashable, Iterable, Iterator, Mapping
@@ -56,6 +55,7 @@ from dwd.meta.core.control.settings.table import history
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.control.user_state import UserState, list_user_names, read_user_state
 from dwd.meta.core.tx import Reader
+from dwd.meta.document_search import DocumentSearch
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, VersionedCache
 
@@ -97,6 +97,9 @@ class ControlView:
         self._records = VersionedCache[tuple[RecordRow, ...]]()
         self._single_records = VersionedCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
+        self._search = DocumentSearch(
+            self.list_changes, lambda after: self._read(partial(bucket_names.list_documents, after=after))
+        )
         self._holders: dict[str, BucketGroups[bool]] = {}
         self._by_policy = BucketGroups[Policy](
             self.list_changes,
@@ -228,13 +231,11 @@ class ControlView:
     ) -> AsyncIterator[str]:
         """Yields, in name order, the buckets with a document of these kinds that has one of the texts.
 
-        The case of ASCII letters is ignored. It searches all documents, but parses none, and pauses between pages.
+        A text must not adjoin a letter or digit, and the case of ASCII letters is ignored. It pauses between pages.
         """
-        pattern = re.compile(b"|".join(re.escape(text.encode().lower()) for text in texts))
-        while rows := self._read(partial(bucket_names.list_documents, after=after)):
-            for name in sorted({name for name, kind, text in rows if kind in kinds and pattern.search(text.lower())}):
+        for names in self._search.iter_pages(kinds, texts, after):
+            for name in names:
                 yield name
-            after = rows[-1][0]
             await asyncio.sleep(0)
 
     def buckets_by_policy(self) -> Mapping[Policy, tuple[str, ...]]:

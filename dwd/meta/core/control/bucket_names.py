@@ -24,15 +24,15 @@ def group_by_policy(reader: Reader) -> dict[Policy, tuple[str, ...]]:
     }
 
 
-def list_documents(reader: Reader, after: str) -> list[tuple[str, str, bytes]]:
-    """Returns a page of (bucket, kind, document), sorted by bucket. It holds all documents of each of its buckets."""
+def list_documents(reader: Reader, after: str) -> tuple[list[tuple[str, str, bytes]], bool]:
+    """Returns a page of (bucket, kind, document), and whether more may follow. No bucket spans two pages."""
     if not documents.is_supported(reader):
-        return []
+        return [], False
     rows, size = list[tuple[str, str, bytes]](), 0
     statement = "SELECT bucket, kind, document FROM bucket_documents WHERE bucket > ? ORDER BY bucket LIMIT ?"
     for bucket, kind, document in reader.rows(statement, (after, PAGE_DOCUMENTS + documents.KINDS_MAX)):
         if (len(rows) >= PAGE_DOCUMENTS or size >= PAGE_BYTES) and bucket != rows[-1][0]:
-            break
+            return rows, True
         rows.append((bucket, kind, document))
         size += len(document)
-    return rows
+    return rows, False

@@ -143,8 +143,8 @@ def buckets_with_document(reader: Reader, kind: str) -> tuple[str, ...]:
     """Returns the sorted names of the buckets that have a document of this kind."""
     if not is_supported(reader):
         return ()
-    rows = reader.rows("SELECT bucket FROM bucket_documents WHERE kind = ? ORDER BY bucket", (kind,))
-    return tuple(row[0] for row in rows)
+    row = reader.row("SELECT group_concat(bucket, '/') FROM bucket_documents WHERE kind = ?", (kind,))
+    return tuple(sorted(row[0].split("/"))) if row and row[0] else ()  # many times faster than a row for each name
 
 
 def documents(reader: Reader, bucket: str) -> BucketDocumentsAnswer:
