@@ -12,14 +12,14 @@ if TYPE_CHECKING:
 BUCKETS_PER_PAGE = 1_000
 
 
-def iter_buckets(client: AdminClient, *, without_usage: bool = False) -> Iterator[admin_pb2.Bucket]:
+def iter_buckets(client: AdminClient, *, without_usage: bool = False, owner: str = "") -> Iterator[admin_pb2.Bucket]:
     """Yields the buckets by name. dwd 1.4 does not say whether a page is the last, so the rest is then asked for."""
     after, limit = "", BUCKETS_PER_PAGE
     while True:
-        request = client.pb.ListBucketsRequest(after=after, limit=limit, without_usage=without_usage)
+        request = client.pb.ListBucketsRequest(after=after, limit=limit, without_usage=without_usage, owner=owner)
         page = client.ask(client.stub.ListBuckets, request)
         buckets = [bucket for bucket in page.buckets if bucket.name > after]
-        yield from buckets
+        yield from (bucket for bucket in buckets if owner in {"", bucket.owner})
         if not limit:
             return
         limit = BUCKETS_PER_PAGE if page.next_after > after else 0

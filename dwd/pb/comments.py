@@ -1025,6 +1025,7 @@ COMMENTS = {
     'dwd.admin.v1.ListBucketsReply.next_after': 'The `after` of the next page. Empty on the last page, and before release 1.5.',
     'dwd.admin.v1.ListBucketsRequest.after': 'Lists only buckets whose names sort after this name.',
     'dwd.admin.v1.ListBucketsRequest.limit': 'The maximum number of buckets to return, at most 1,000. 0 means all.',
+    'dwd.admin.v1.ListBucketsRequest.owner': "If set, lists only this user's buckets. Ignored before release 1.5.",
     'dwd.admin.v1.ListBucketsRequest.without_usage': 'If true, omits bucket usage and does not query the shards.',
     'dwd.admin.v1.ListClassProposalsRequest.dismissed': 'If true, also lists dismissed proposals.',
     'dwd.admin.v1.ListClassesReply.deleted_buckets': 'The classes of deleted buckets. A new bucket with the same name inherits them.',

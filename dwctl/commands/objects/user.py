@@ -69,7 +69,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     user = next((each for each in users if each.name == name or each.ldap_login.casefold() == login), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
-    owned = [bucket.name for bucket in iter_buckets(client, without_usage=True) if bucket.owner == user.name]
+    owned = [bucket.name for bucket in iter_buckets(client, without_usage=True, owner=user.name)]
     title = "administrator" if user.admin else "user"
     state = "enabled" if user.enabled else "disabled"
     lines = [f"{title} {user.name}, {state}, created {format_utc(user.created_unix_ms)}"]

@@ -701,9 +701,9 @@ class AdminMethods(ABC):
         'Lists everybody who can use a bucket, with the reasons. Errors: NotFound.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends after the principal with which it has this many grants. Default and maximum: 2,000.'
         return self._call('access', 'BucketAccess', 'ListBucketGrants', {'bucket': bucket, 'after': after, 'limit': limit}, changing=False)
 
-    def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None) -> admin_pb2.ListBucketsReply:
-        'Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.'
-        return self._call('admin', 'Admin', 'ListBuckets', {'after': after, 'limit': limit, 'without_usage': without_usage}, changing=False)
+    def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None, owner: str | None = None) -> admin_pb2.ListBucketsReply:
+        "Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.\n\nowner: If set, lists only this user's buckets. Ignored before release 1.5."
+        return self._call('admin', 'Admin', 'ListBuckets', {'after': after, 'limit': limit, 'without_usage': without_usage, 'owner': owner}, changing=False)
 
     def list_class_proposals(self, *, dismissed: bool | None = None) -> classes_pb2.ListClassProposalsReply:
         'Calls DataClasses/ListClassProposals.\n\ndismissed: If true, also lists dismissed proposals.'

@@ -152,7 +152,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         meta, limit = self._context.meta, min(request.limit, LIST_PAGE_MAX)
         after, more, rows = request.after, True, list[BucketRow]()
         while more and not 0 < limit <= len(rows):
-            query = ListBuckets(after=after, limit=limit if limit and not scope else LIST_PAGE_MAX)
+            query = ListBuckets(owner=request.owner, after=after, limit=limit if limit and not scope else LIST_PAGE_MAX)
             page = await meta.read(query, deadline=deadline)
             rows += (row for row in page.buckets if is_bucket_in_scope(scope, row.name))
             after, more = page.buckets[-1].name if page.buckets else after, page.more

@@ -2135,22 +2135,26 @@ class ListBucketsRequest(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     WITHOUT_USAGE_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     after: _builtins.str
     """Lists only buckets whose names sort after this name."""
     limit: _builtins.int
     """The maximum number of buckets to return, at most 1,000. 0 means all."""
     without_usage: _builtins.bool
     """If true, omits bucket usage and does not query the shards."""
+    owner: _builtins.str
+    """If set, lists only this user's buckets. Ignored before release 1.5."""
     def __init__(
         self,
         *,
         after: _builtins.str = ...,
         limit: _builtins.int = ...,
         without_usage: _builtins.bool = ...,
+        owner: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "limit", b"limit", "without_usage", b"without_usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "limit", b"limit", "owner", b"owner", "without_usage", b"without_usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
