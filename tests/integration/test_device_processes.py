@@ -221,3 +221,27 @@ def test_replaced_disk_is_rebuilt_by_its_own_process(tmp_path: Path, nodes: int,
         store.check("a", "b", "c")
     finally:
         store.cluster.down()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("in_processes", ["true", "false"])
+def test_setting_says_whether_a_device_rotates(tmp_path: Path, in_processes: str) -> None:
+    store = Store(tmp_path, 1, DWD_BLOCKS_DEVICE_PROCESSES=in_processes)
+    try:
+        config = store.cluster.up().config("n1")
+        store.cluster.act("stop", "n1")
+        text = config.read_text().replace("[[device]]", "[[device]]\nrotating = true")
+        config.write_text(f'{text}\n[[device]]\npath = "{tmp_path / "ssd"}"\nrotating = false\n')
+        (tmp_path / "ssd").mkdir()
+        store.cluster.act("start", "n1")
+
+        def list_kinds() -> set[tuple[bool, bool]]:
+            return {
+                (one["path"].endswith("/ssd"), one["scrub"]["rotating"])
+                for one in store.cluster.dwctl("scrub", "status").json["devices"]
+                if one["scrub"]
+            }
+
+        until("only the first device rotates", lambda: list_kinds() == {(False, True), (True, False)}, seconds=20)
+    finally:
+        store.cluster.down()

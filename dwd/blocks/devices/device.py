@@ -89,6 +89,7 @@ class Device:
         self._marker, self._pool, self._clock = marker, pool, clock
         self._on_failed = on_failed
         self._options = options = options or DeviceOptions()
+        self.declared_rotating = options.rotating
         self.space = Space(self.id, self._options.sizes)
         self._lock: Lock | None = None
         self._volumes: Volumes | None = None

@@ -72,6 +72,8 @@ class DeviceOptions:
     """
     reserve_share: float = RESERVE_SHARE
     lock: Callable[[Path], Lock] = lock_directory
+    rotating: bool | None = None
+    """Whether the device is on hard disks. None leaves that to Linux."""
 
     def sizes(self, total: int) -> Sizes:
         """Returns the volume and reserve sizes for a file system of `total` bytes."""

@@ -80,7 +80,8 @@ class DeviceScrub:
     async def load(self) -> None:
         """Loads the progress that an earlier daemon saved. If that is unreadable, the pass starts over."""
         if not self._loaded:
-            self.is_rotating = await self.device.run(partial(is_rotating, self.device.path))
+            declared, detect = self.device.declared_rotating, partial(is_rotating, self.device.path)
+            self.is_rotating = await self.device.run(detect) if declared is None else declared
             saved = await self.device.run(self._read_state)
             self.state, self._loaded = self.state if self._loaded else saved, True
 

@@ -74,6 +74,7 @@ class DeviceOpener:
         self._setup = setup
         self.known = KnownDevices(setup.paths.known_devices)
         self._pools = {settings.path: setup.make_pool() for settings in configured}
+        self._rotating = {settings.path: settings.rotating for settings in configured}
         self.file_system_ids: dict[DeviceId, int] = {}
         self.slots: list[DeviceDir] = []
         for settings in configured:
@@ -199,6 +200,7 @@ class DeviceOpener:
             vfs=setup.vfs,
             volume_bytes=setup.volume_bytes,
             reserve_share=setup.reserve_share,
+            rotating=self._rotating[slot.path],
         )
         device = await setup.open(slot.path, marker, options, self._pools[slot.path])
         try:

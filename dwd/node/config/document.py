@@ -44,6 +44,7 @@ _EXAMPLES = {
     "ignore": '"/etc/dwd/ignore.toml"',
     "path": '"/srv/disk1"',
     "hook": '"/usr/local/bin/switch-dwd"',
+    "rotating": "true",
 }
 """Example values for keys whose default is missing or depends on the machine."""
 

@@ -76,6 +76,7 @@ class ProcessHost:
             scratch=options.scratch,
             volume_bytes=options.volume_bytes,
             reserve_share=options.reserve_share,
+            rotating=options.rotating,
         )
         process = DeviceProcess(config, self._setup)
         try:

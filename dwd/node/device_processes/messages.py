@@ -36,6 +36,7 @@ class ProcessConfig:
     calls: int = -1
     streams: int = -1
     build: str = ""
+    rotating: bool | None = None
 
 
 @frozen

@@ -91,6 +91,7 @@ class DeviceServer:
                 vfs=self._vfs,
                 volume_bytes=config.volume_bytes,
                 reserve_share=config.reserve_share,
+                rotating=config.rotating,
             )
             self._device = await self._host.open(config.path, config.marker, options, self._pool)
         else:

@@ -206,6 +206,13 @@ class Device(Section):
         default="", description="Zone of the device, if it differs from the node's (such as a remote disk shelf)."
     )
     rack: Label = Field(default="", description="Rack of the device, if it differs from the node's.")
+    rotating: bool | None = Field(
+        default=None,
+        description=(
+            "Whether the device is on hard disks, which are scrubbed within a yearly budget. Default: what Linux "
+            "reports, which is wrong for hard disks behind a virtual machine or FUSE."
+        ),
+    )
 
 
 class Raft(Section):
