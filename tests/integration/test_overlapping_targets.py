@@ -334,11 +334,11 @@ def test_nothing_is_set_up_or_attached_where_an_unfinished_job_deletes(site):
 
 
 def test_deleting_mirror_pauses_although_the_key_of_the_earlier_one_may_not_list_parts(site):
-    site.create("twice", "current", "former")
-    site.create("twice-copy")
+    site.create("narrowed", "current", "former")
+    site.create("narrowed-copy")
     site.add_remote_without_list_parts("narrow")
-    site.run_first_pass(site.mirror("twice", "twice-copy", remote="narrow"))
-    site.s3.delete_object(Bucket="twice", Key="former")
-    site.do(*site.mirror("twice", "twice-copy", "--delete"))
+    site.run_first_pass(site.mirror("narrowed", "narrowed-copy", remote="narrow"))
+    site.s3.delete_object(Bucket="narrowed", Key="former")
+    site.do(*site.mirror("narrowed", "narrowed-copy", "--delete"))
     until("the later mirror pauses", lambda: site.do("bucket", "mirrors")["mirrors"][-1]["health"] == "overlap")
-    assert set(site.contents("twice-copy")) == {"current", "former"}
+    assert set(site.contents("narrowed-copy")) == {"current", "former"}

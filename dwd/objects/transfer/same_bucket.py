@@ -19,6 +19,7 @@ from dwd.objects.transfer.lookup import read_first_page
 
 PROBE_SECONDS = 5.0
 """How long to wait for the remote of another job, whose outage must not stop a mirror."""
+_CONTENT = b"dwd tests whether two addresses lead to this bucket. This object can be deleted.\n"
 _ABSENT = frozenset({"remote.no_such_upload", "remote.no_such_bucket"})
 
 Opener = Callable[[], Awaitable[RemoteBucket]]
@@ -32,7 +33,7 @@ class Unproven:
 
 
 async def compare_listings(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven | None:
-    """Returns whether both buckets list the same writes, or None if there are none to compare.
+    """Returns whether both buckets list the same writes, or None if the listings leave that open.
 
     Raises only the errors of `bucket`. It is listed twice, so that a concurrent write is not taken for a difference.
     """
@@ -46,12 +47,14 @@ async def compare_listings(bucket: RemoteBucket, open_other: Opener, prefix: str
         async with asyncio.timeout(PROBE_SECONDS):
             theirs = await list_writes(await open_other())
     except (DwError, TimeoutError) as error:
-        return _interpret_failure(error)
+        return _describe_failure(error)
     after = await list_writes(bucket)
     if not (unchanged := before & after):
         return False if theirs and not before and not after else None
     last_key = max(theirs, default=("",))[0]
-    return bool(unchanged & theirs) and all(key > last_key for key, *_ in unchanged - theirs)
+    if not unchanged & theirs or any(key <= last_key for key, *_ in unchanged - theirs):
+        return False
+    return None if theirs - before - after else True
 
 
 async def shares_uploads(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
@@ -60,12 +63,12 @@ async def shares_uploads(bucket: RemoteBucket, open_other: Opener, prefix: str) 
     try:
         upload = await bucket.begin_upload(key)
     except DwError as error:
-        return Unproven(why=error.message)
+        return _describe_failure(error)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
             _ = await (await open_other()).parts(key, upload)
     except (DwError, TimeoutError) as error:
-        return _interpret_failure(error)
+        return False if isinstance(error, DwError) and error.code in _ABSENT else _describe_failure(error)
     finally:
         with suppress(DwError):  # credentials that may only write must not stop the caller
             await bucket.abort_upload(key, upload)
@@ -77,27 +80,33 @@ async def shares_objects(bucket: RemoteBucket, open_other: Opener, prefix: str) 
 
     Unlike `shares_uploads`, this needs only the permissions of any mirror, but a bucket with versioning keeps a trace.
     """
-    key, content = _name_probe(prefix), secrets.token_hex().encode()
+    key = _name_probe(prefix)
+
+    async def is_listed(listed: RemoteBucket) -> bool:
+        async with aclosing(listed.pages(prefix=key)) as pages:
+            return any([bool(page) async for page in pages])
+
     try:
-        etag = await bucket.put(key, GivenBody(content))
+        etag = await bucket.put(key, GivenBody(_CONTENT))
     except DwError as error:
-        return Unproven(why=error.message)
+        return _describe_failure(error)
     try:
-        async with asyncio.timeout(PROBE_SECONDS), aclosing((await open_other()).pages(prefix=key)) as pages:
-            return any(entry.etag == etag for entry in await anext(pages, ()))
+        async with asyncio.timeout(PROBE_SECONDS):
+            if await is_listed(await open_other()):
+                return True
+        return False if await is_listed(bucket) else Unproven(why="the test object was deleted")
     except (DwError, TimeoutError) as error:
-        return _interpret_failure(error)
+        return _describe_failure(error)
     finally:
         with suppress(DwError):
-            _ = await bucket.delete([RemoteObject(key=key, size=len(content), etag=etag, modified_unix_ms=0)])
+            _ = await bucket.delete([RemoteObject(key=key, size=len(_CONTENT), etag=etag, modified_unix_ms=0)])
 
 
 def _name_probe(prefix: str) -> str:
-    """Returns the same key each time, so that tests which cannot clean up leave only one behind."""
-    return f"{prefix}{PROBE_NAME}{0:016x}"
+    """Returns a new key under the prefix that mirrors and imports know to pass over."""
+    folder = prefix if prefix.endswith("/") or not prefix else f"{prefix}/"
+    return f"{folder}{PROBE_NAME}{secrets.token_hex(8)}"
 
 
-def _interpret_failure(error: DwError | TimeoutError) -> bool | Unproven:
-    if isinstance(error, DwError):
-        return False if error.code in _ABSENT else Unproven(why=error.message)
-    return Unproven(why=f"no answer within {PROBE_SECONDS:.0f} s")
+def _describe_failure(error: DwError | TimeoutError) -> Unproven:
+    return Unproven(why=error.message if isinstance(error, DwError) else f"no answer within {PROBE_SECONDS:.0f} s")

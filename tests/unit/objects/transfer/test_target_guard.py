@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
@@ -13,7 +14,7 @@ from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unava
 from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
-from dwd.objects.transfer import target_guard
+from dwd.objects.transfer import mirror_neighbors
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.mirror_job import MirrorKind, prune_target, read_spec
@@ -83,7 +84,7 @@ async def test_tags_that_the_server_drops_are_still_set(sides):
 async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
     specs = {1: read_spec(ARGUMENTS), 2: read_spec(ARGUMENTS | {"here": "other", "prefix": "repo"})}
     mirrors = [SimpleNamespace(job=SimpleNamespace(job=job), spec=spec) for job, spec in specs.items()]
-    monkeypatch.setattr(target_guard, "list_mirrors", lambda _view: mirrors)
+    monkeypatch.setattr(mirror_neighbors, "list_mirrors", lambda _view: mirrors)
     guard = build_guard(sides, [])
     assert await (await guard.protect(specs[1], 1, sides.far)).find("a")
     with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
@@ -129,7 +130,7 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
     sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
     earlier, later = read_spec(ARGUMENTS | {"remote": "alias"}), read_spec(ARGUMENTS | {"here": "other"})
     monkeypatch.setattr(
-        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+        mirror_neighbors, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
     )
     is_same = earlier_target.startswith("the same")
     written = sides.far if is_same else elsewhere.far
@@ -161,7 +162,7 @@ async def test_mirror_under_another_address_is_noticed_while_the_target_is_empty
     sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
     earlier, later = read_spec(ARGUMENTS | {"remote": "alias"}), read_spec(ARGUMENTS | {"here": "other"})
     monkeypatch.setattr(
-        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+        mirror_neighbors, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
     )
     is_same = earlier_target == "the same"
 
@@ -183,8 +184,8 @@ class TwoAddresses:
     async def open(self, monkeypatch, *, is_same, here="dst"):
         self.sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
         earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no", "here": here})
-        mirrors = [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
-        monkeypatch.setattr(target_guard, "list_mirrors", lambda _: mirrors)
+        self.other = SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)
+        monkeypatch.setattr(mirror_neighbors, "list_mirrors", lambda _: [self.other])
         self.targets = {self.sides.far, self.sides.far if is_same else elsewhere.far}
         reached = self.sides.far if is_same else elsewhere.far
         self.alias, self.failure = SimpleNamespace(pages=reached.pages, parts=reached.parts), None
@@ -214,6 +215,7 @@ class TwoAddresses:
         Unavailable("remote.unreachable", "down"),
         PermissionDenied("remote.denied", "denied"),
         NotFound("remote.unknown", "no such remote"),
+        NotFound("remote.no_such_bucket", "no such bucket"),
         TimeoutError(),
     ],
 )
@@ -255,16 +257,69 @@ async def test_deletions_wait_if_no_test_can_be_written(monkeypatch):
     assert (tally.deleted, tally.trouble_count) == (0, 1)
 
 
-@pytest.mark.parametrize("proof", ["listings", "upload", "no such bucket"])
+@pytest.mark.parametrize("proof", ["listings", "upload"])
 async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(monkeypatch, proof):
     two = await TwoAddresses().open(monkeypatch, is_same=False)
     if proof == "listings":
         await fill(two.sides.far, {"a": b"1"})
-    two.failure = NotFound("remote.no_such_bucket", "none") if proof == "no such bucket" else None
     await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
     await two.keep("old")
     two.failure = Unavailable("remote.unreachable", "down")
+    two.sides.clock.advance(2 * mirror_neighbors.RETEST_SECONDS)
     assert (await two.run_later_mirror()).deleted == 1
+
+
+async def test_address_that_comes_to_lead_to_the_same_server_is_noticed(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    await fill(two.sides.far, {"a": b"1"})
+    await two.run_later_mirror()
+    two.alias = two.sides.far
+    two.sides.clock.advance(2 * mirror_neighbors.RETEST_SECONDS)
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await two.run_later_mirror()
+
+
+@pytest.mark.parametrize("here", ["dst", "other"])
+@pytest.mark.parametrize("later_target", ["the same", "the same, but down", "another"])
+async def test_earlier_mirror_deletes_nothing_that_a_later_one_may_keep(monkeypatch, here, later_target):
+    two = await TwoAddresses().open(monkeypatch, is_same=later_target != "another", here=here)
+    two.other.job.job = 3
+    await two.keep("old")
+    two.failure = Unavailable("remote.unreachable", "down") if later_target.endswith("down") else None
+    tally = await two.run_later_mirror()
+    assert (tally.deleted, tally.trouble_count) == ((1, 0) if later_target == "another" else (0, 1))
+    assert "a" in await held(two.sides.far)
+
+
+@pytest.mark.parametrize("prefix", ["", "logs"])
+@pytest.mark.parametrize("disturbance", ["another test", "a mirror that deletes", "a client that deletes"])
+async def test_disturbed_test_object_is_no_proof_of_another_server(monkeypatch, prefix, disturbance):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+    two.alias.parts, far = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied")), two.sides.far
+
+    async def disturb_and_list(**options):
+        await asyncio.sleep(0.01)
+        if disturbance == "a mirror that deletes":
+            await prune(two.sides, far)
+        elif disturbance == "a client that deletes":
+            await far.delete([entry async for page in far.pages() for entry in page])
+        async for page in far.pages(**options):
+            yield page
+
+    two.alias.pages, spec = disturb_and_list, read_spec(ARGUMENTS | {"prefix": prefix})
+    tests = (two.guard.protect(spec, 2, far) for _ in range(1 + (disturbance == "another test")))
+    outcomes = await asyncio.gather(*tests, return_exceptions=True)
+    assert {isinstance(outcome, Conflict) for outcome in outcomes} == {disturbance != "a client that deletes"}
+    two.alias.pages = far.pages
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await two.guard.protect(spec, 2, far)
+
+
+async def test_one_equal_object_is_no_proof_of_the_same_server(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=False, here="other")
+    await two.keep(".keep")
+    await fill(two.sides.far, {"z": b""})
+    assert (await two.run_later_mirror()).trouble_count == 0
 
 
 async def test_first_copy_of_the_earlier_mirror_is_no_proof_of_another_server(monkeypatch):
@@ -317,7 +372,7 @@ async def test_mirrors_of_one_source_that_list_the_same_writes_need_not_share_a_
     sides, elsewhere = [await TwoSides(ManualClock()).open() for _ in range(2)]
     earlier = read_spec(ARGUMENTS | {"remote": "alias", "delete": "no"})
     monkeypatch.setattr(
-        target_guard, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
+        mirror_neighbors, "list_mirrors", lambda _: [SimpleNamespace(job=SimpleNamespace(job=1), spec=earlier)]
     )
     await fill(sides.near, {"a": b"1"})
     for target in (sides.far, elsewhere.far):
@@ -341,7 +396,7 @@ async def test_later_mirror_pauses_and_alerts_in_the_pass_that_reveals_the_overl
     await site.write(site.source, {"ours": b"2"})
     spec = read_spec(ARGUMENTS | {"remote": "alias", "here": "other"})
     earlier = [SimpleNamespace(job=SimpleNamespace(job=0), spec=spec)]
-    monkeypatch.setattr(target_guard, "list_mirrors", lambda _: earlier)
+    monkeypatch.setattr(mirror_neighbors, "list_mirrors", lambda _: earlier)
     site.kind = MirrorKind(site.sides, build_guard(site.sides, []), site.records)
     if first_writer == "earlier":
         await site.write(site.target, {"theirs": b"1"})
@@ -366,7 +421,7 @@ async def test_later_mirror_pauses_and_alerts_in_the_pass_that_reveals_the_overl
 
 async def test_pass_ends_at_the_next_listing_once_an_earlier_mirror_shows(sides, monkeypatch):
     earlier = []
-    monkeypatch.setattr(target_guard, "list_mirrors", lambda _: earlier)
+    monkeypatch.setattr(mirror_neighbors, "list_mirrors", lambda _: earlier)
     target = await build_guard(sides, []).protect(read_spec(ARGUMENTS), 2, sides.far)
     earlier.append(SimpleNamespace(job=SimpleNamespace(job=1), spec=read_spec(ARGUMENTS | {"here": "other"})))
     with pytest.raises(Conflict, match="mirror j1"):
