@@ -7,6 +7,8 @@ the control Raft group. Each policy has its own task, so a slow repository does 
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -52,7 +54,7 @@ from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.targets.s3 import S3Target
-from dwd.features.backup.repository.writer import Writer, open_writer
+from dwd.features.backup.repository.writer import Announce, Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, HoldRow, TrimHistory
@@ -276,7 +278,8 @@ class Shipper:
             if shipped and shipped[0] != last_backup:  # so that older snapshots go with older backups
                 self._control_archiver.start_over()
             if shipped != (last_backup, control):
-                digest = await self._control_archiver.write(writer, cut, control)
+                with self._protect_upload(lease) as announce:
+                    digest = await self._control_archiver.write(writer, cut, control, announce)
             reached: dict[GroupId, Stamp] = {}
             for stream, shards in shards_by_stream(self._track.source, self._hold.shards).items():
                 since = max(rows[shard].since for shard in shards)  # a trim may have reached only some of them
@@ -347,14 +350,18 @@ class Shipper:
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        try:
-            await writer.write_segment(
-                segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease)
-            )
-        except DwError as error:
-            if error.retryable and error.code.startswith(("remote.", "repository.timeout")):
-                lease.pending = None  # the upload may still arrive, so its packs stay protected beyond the lease
-            raise
+        with self._protect_upload(lease) as announce:
+            await writer.write_segment(segment, changes, announce)
         if loss:
             await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached
+
+    @contextmanager
+    def _protect_upload(self, lease: repo_lock.RepoLease) -> Iterator[Announce]:
+        """Yields the function that protects the files which an upload needs from prunes."""
+        try:
+            yield partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease)
+        except DwError as error:
+            if error.retryable and error.code.startswith(("remote.", "repository.timeout")):
+                lease.pending = None  # the upload may still arrive, so those files stay protected beyond the lease
+            raise

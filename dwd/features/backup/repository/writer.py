@@ -227,14 +227,18 @@ class Writer:
         )
         return new
 
-    async def archive_control_changes(self, base: ControlEntry, stamp: Stamp, changes: bytes) -> bool:
+    async def archive_control_changes(
+        self, base: ControlEntry, stamp: Stamp, changes: bytes, announce: Announce
+    ) -> bool:
         """Works like `archive_control_state` for changes to a snapshot. Returns False if the target has lost that."""
         folder, previous, has_base = control_folder(base.policy, base.hold), base.stamp, False
         async for file in self.repository.target.files(folder, after=f"{folder}{base.stamp:016x}"):
             if isinstance(entry := parse_archive_path(file.path), ControlEntry) and entry.stamp < stamp:
                 previous, has_base = entry.stamp, has_base or (entry == base and file.size > 0)
         if has_base:
-            await self._store_control(replace(base, stamp=stamp, previous=previous, base=base), changes)
+            new = replace(base, stamp=stamp, previous=previous, base=base)
+            await announce(new.path, (base.path,))
+            await self._store_control(new, changes)
         return has_base
 
     async def _store_control(self, entry: ControlEntry, plain: bytes) -> None:

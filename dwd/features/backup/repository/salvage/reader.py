@@ -168,7 +168,11 @@ class _OtherBackups:
         if own.positions:
             async for file in self._repository.target.files(control_folder(own.policy, own.hold)):
                 if isinstance(entry := parse_archive_path(file.path), ControlEntry):
-                    (earlier if entry.stamp <= self._stamp else later).append(entry)
+                    nearby = earlier if entry.stamp <= self._stamp else later
+                    if not (entry.base and len(nearby) > 1 and nearby[-1].base == nearby[-2].base == entry.base):
+                        nearby.append(entry)
+                    elif nearby is earlier:  # two sets of changes are enough, since all are lost with their base
+                        nearby[-2], nearby[-1] = nearby[-1], entry
                 if len(later) == SNAPSHOTS_TRIED_MAX:
                     break
         states = [(self._repository, entry.path, entry.stamp) for entry in (*earlier, *later)]

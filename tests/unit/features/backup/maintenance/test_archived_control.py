@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.base import gates
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.json_form import to_json
 from dwd.features.backup.capture import control_archiver, flush
 from dwd.features.backup.capture.archiver import Shipper
@@ -14,6 +14,9 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.control import snapshot_control
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.repository.archive import load_control
+from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.salvage import reader as salvage
 from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from tests.support.fakes.meta_nodes import soon
@@ -111,9 +114,43 @@ async def test_damaged_base_is_reported_and_a_restore_takes_the_closest_state(ar
     view = await SalvageReader(await open_named_repo(archive.dr, "r")).view_at(max(archive.states))
     assert b"user-59" in await view.control()
     assert base.name in view.doubts[0]
-    if damage is not flip:
-        assert not await archive.ship(CreateUser(name="bob"))
-        await archive.check([max(archive.states)])
+    if damage is flip:
+        archive.shipper._control_archiver._base.check_at -= control_archiver.CHECK_SECONDS
+    assert not await archive.ship(CreateUser(name="bob"))
+    await archive.check([max(archive.states)])
+
+
+async def test_many_changes_to_a_damaged_base_do_not_hide_the_intact_state_before_it(archive, monkeypatch):
+    monkeypatch.setattr(salvage, "SNAPSHOTS_TRIED_MAX", 4)
+    assert await archive.ship(CreateUser(name="ann"))
+    archive.shipper = None
+    assert not await archive.ship(CreateUser(name="bob"))
+    base = archive.files()[-1]
+    for number in range(4):
+        assert await archive.ship(CreateUser(name=f"new-{number}"))
+    flip(base)
+    view = await SalvageReader(await open_named_repo(archive.dr, "r")).view_at(max(archive.states))
+    assert b'"ann"' in await view.control()
+
+
+async def test_changes_that_arrive_after_a_prune_still_have_their_base(archive, monkeypatch):
+    earlier, late, store = (await archive.read_cursor()).last.cut, [], Repository.store_sealed
+    await archive.keep.back_up("b")
+
+    async def time_out_once(repository, path, sealed):
+        if "/control/" in path and not late:
+            late.extend((repository, path, sealed))
+            raise Unavailable("repository.timeout", "timed out")
+        return await store(repository, path, sealed)
+
+    monkeypatch.setattr(Repository, "store_sealed", time_out_once)
+    with pytest.raises(Unavailable):
+        await archive.ship(CreateUser(name="ann"), last_backup=earlier)
+    await archive.ship()
+    await archive.keep.done("backup.prune", repo="r")
+    await store(*late)
+    assert b'"ann"' in await load_control(*late[:2])
+    await archive.keep.done("backup.verify", repo="r", depth="content")
 
 
 async def test_base_is_locked_for_as_long_as_the_changes_to_it(archive, monkeypatch):
