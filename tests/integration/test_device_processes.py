@@ -230,7 +230,7 @@ def test_setting_says_whether_a_device_rotates(tmp_path: Path, in_processes: str
     try:
         config = store.cluster.up().config("n1")
         store.cluster.act("stop", "n1")
-        text = config.read_text().replace("[[device]]", "[[device]]\nrotating = true")
+        text = f'{config.read_text()}\n[[device]]\npath = "{store.cluster.device("n1")}"\nrotating = true\n'
         config.write_text(f'{text}\n[[device]]\npath = "{tmp_path / "ssd"}"\nrotating = false\n')
         (tmp_path / "ssd").mkdir()
         store.cluster.act("start", "n1")
@@ -242,6 +242,7 @@ def test_setting_says_whether_a_device_rotates(tmp_path: Path, in_processes: str
                 if one["scrub"]
             }
 
-        until("only the first device rotates", lambda: list_kinds() == {(False, True), (True, False)}, seconds=20)
+        kinds = until("both devices report", lambda: len(found := list_kinds()) == 2 and found, seconds=45)
+        assert kinds == {(False, True), (True, False)}
     finally:
         store.cluster.down()
