@@ -242,7 +242,6 @@ def test_setting_says_whether_a_device_rotates(tmp_path: Path, in_processes: str
                 if one["scrub"]
             }
 
-        kinds = until("both devices report", lambda: len(found := list_kinds()) == 2 and found, seconds=45)
-        assert kinds == {(False, True), (True, False)}
+        until("only the first device rotates", lambda: list_kinds() == {(False, True), (True, False)})
     finally:
         store.cluster.down()

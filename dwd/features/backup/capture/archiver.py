@@ -48,13 +48,13 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedChange
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.pace import Pace
-from dwd.features.backup.repository.chain import write_end_marker
+from dwd.features.backup.repository.chain import Announce, write_end_marker
 from dwd.features.backup.repository.core.segments import Segment, archive_folder_path
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.targets.s3 import S3Target
-from dwd.features.backup.repository.writer import Announce, Writer, open_writer
+from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, HoldRow, TrimHistory

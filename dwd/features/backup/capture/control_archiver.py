@@ -18,8 +18,9 @@ from dwd.features.backup.core.control_changes import find_changes
 from dwd.features.backup.core.control_json import encode_control, subtract_fingerprints, wrap_fingerprint
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.repository.chain import Announce
 from dwd.features.backup.repository.core.segments import ControlEntry
-from dwd.features.backup.repository.writer import Announce, Writer
+from dwd.features.backup.repository.writer import Writer
 from dwd.runtime.turns import run_in_steps
 
 WHOLE_BYTES_MAX = 256 * KIB
