@@ -35,7 +35,6 @@ REST_MORE_MS_MAX = 20
 ROUNDS, REQUESTS = 7, 30
 BODY = bytes(4096)
 REST_SECONDS, SETTLE_SECONDS_MAX = 8, 30
-DAILY_PASSES = ("meta.scan", "objects.lifecycle")
 
 
 @contextmanager
@@ -91,16 +90,6 @@ def compare_requests(store: Store, empty: Store, send: Callable[[Store], object]
     return statistics.median(measure(store) / measure(empty) for _ in range(ROUNDS))
 
 
-@contextmanager
-def pause_daily_passes(store: Store) -> Iterator[None]:
-    """Keeps their processor time from being counted a second time, as that of the requests."""
-    for worker in DAILY_PASSES:
-        store.dwctl("worker", "set", worker, "--pause")
-    yield
-    for worker in DAILY_PASSES:
-        store.dwctl("worker", "set", worker, "--resume")
-
-
 def compare(name: str, store: Store, empty: Store) -> list[str]:
     """Returns the store's row of the table. It first lets the work that the cases caused come to an end."""
     with store.watch_loop(), empty.watch_loop():
@@ -110,7 +99,7 @@ def compare(name: str, store: Store, empty: Store) -> list[str]:
             if rest_ms - empty_ms < REST_MORE_MS_MAX:
                 break
     rest_ms, empty_ms = measure_rest_ms(store, empty, store.scale(REST_SECONDS, 3))
-    with pause_daily_passes(store), pause_daily_passes(empty):
+    with store.pause_daily_passes(), empty.pause_daily_passes():
         put = compare_requests(store, empty, lambda to: to.s3.put_object(Bucket=UNRELATED, Key="key", Body=BODY))
         get = compare_requests(store, empty, lambda to: to.s3.get_object(Bucket=UNRELATED, Key="key")["Body"].read())
     ratios = [judged(ratio, most=RATIO_MAX) for ratio in (put, get)]

@@ -30,6 +30,7 @@ UNRELATED = "unrelated"
 """The bucket whose requests are measured. Cases leave it alone."""
 CLIENTS = 4
 READ_SECONDS = 300.0
+DAILY_PASSES = ("meta.scan", "objects.lifecycle")
 _DEVELOPMENT_SETTINGS = re.compile(r"^(workers|layout_settle_seconds|layout_retire_seconds) = .*\n", re.MULTILINE)
 
 Item = TypeVar("Item")
@@ -100,6 +101,15 @@ class Store:
             yield StoppedCluster(DevFolder(root=self.folder))
         finally:
             self._start()
+
+    @contextmanager
+    def pause_daily_passes(self) -> Iterator[None]:
+        """Keeps their processor time from being counted as that of requests."""
+        for worker in DAILY_PASSES:
+            self.dwctl("worker", "set", worker, "--pause")
+        yield
+        for worker in DAILY_PASSES:
+            self.dwctl("worker", "set", worker, "--resume")
 
     @contextmanager
     def watch_loop(self) -> Iterator[None]:

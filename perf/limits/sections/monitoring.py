@@ -250,6 +250,8 @@ def user_requests(store: Store) -> str:
         expect_refusal(lambda: _require_success(user.get("/ui/my-keys")), "503")
         expect("an operator's page", _sign_in_operator(store).get("/ui").status, 200)
     until("the user gets in again", lambda: user.get("/ui/my-keys").status == 200, 30)
+    with store.stopped():  # it ends the session, which would count against the next case's limit
+        pass
     return f"{count:,} downloads from one address"
 
 

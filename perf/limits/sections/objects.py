@@ -8,15 +8,17 @@ import http.client
 import json
 import random
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 from dwd.base.units import GIB, MIB, TIB
 from perf.harness.counting.sitecustomize import SMALL_PARTS
+from perf.harness.federation import until
 from perf.limits.cases import Refused, Section, expect, expect_refusal
-from perf.limits.regions import add_region, await_replication
+from perf.limits.regions import DELIVERY_SECONDS, add_region, await_replication
+from perf.limits.sections.access import connect
 from perf.limits.seeding import add_customers, add_shared_parts, add_versions
 from perf.limits.store import READ_SECONDS, Store, map_parallel
 
@@ -264,6 +266,52 @@ def most_buckets(store: Store) -> str:
     if not store.quick:
         expect_refusal(lambda: s3.create_bucket(Bucket="past"), "100000")
     return f"{count:,}, with as many users"
+
+
+@section.case("Buckets", store="buckets")
+def one_of_many_users(store: Store) -> str:
+    """Measures, in processor time, a change of one user under a continuous backup, and a user's ListBuckets."""
+    admin, repeats = store.admin, 10
+    store.dwctl("backup", "policy", "set", "nightly", "--continuous")
+    store.back_up()
+
+    def add_or_delete_user(number: int) -> None:
+        if number % 2:
+            admin.change(admin.stub.DeleteUser, admin.pb.DeleteUserRequest(name=f"late-{number - 1}"))
+        else:
+            admin.change(admin.stub.CreateUser, admin.pb.CreateUserRequest(name=f"late-{number}"))
+        store.dwctl("backup", "flush", "nightly")
+
+    def measure_ms(act: Callable[[int], object]) -> float:
+        act(0)
+        with store.meter.timed() as used:
+            for number in range(repeats):
+                act(1 + number)
+        return 1000 * used.seconds.total() / repeats
+
+    with store.pause_daily_passes():
+        user_ms, key = measure_ms(add_or_delete_user), store.dwctl("key", "create", "customer-000007")
+        s3 = connect(store, "s3", key["id"], key["secret"])
+        listing_ms = measure_ms(lambda _: expect("the user's buckets", len(s3.list_buckets()["Buckets"]), 1))
+    store.dwctl("backup", "policy", "set", "nightly", "--no-continuous")
+    return f"adding or deleting a user, with a flush: {user_ms:.0f} ms; a user's ListBuckets: {listing_ms:.0f} ms"
+
+
+@section.case("Buckets", store="replicated_buckets")
+def replicated_buckets(store: Store) -> str:
+    names = [f"customer-{number:06}" for number in range(store.scale(10_000, 300))]
+    store.s3.create_bucket(Bucket="model")
+    with store.stopped() as cluster:
+        add_customers(cluster, "model", names)
+    with add_region(store) as other:
+        store.s3.put_object(Bucket=names[-1], Key="key", Body=b"-")
+
+        def is_ready() -> bool:
+            return bool(store.dwctl("failover", "readiness", "eu", "--check", check=False).get("ready"))
+
+        until("the other region is ready", is_ready, DELIVERY_SECONDS)
+        expect("the object", other.s3.get_object(Bucket=names[-1], Key="key")["Body"].read(), b"-")
+    return f"{len(names):,} in two regions, with a check of readiness"
 
 
 @section.case("Versions of one key", store="versions")
