@@ -31,6 +31,7 @@ from dwd.runtime.files import Buffer
 OBJECTS_MAX = 50_000
 NODE_OBJECTS_MAX = 2 * OBJECTS_MAX
 """The most objects in all archives in progress. Their names stay in memory, because an archive ends with an index."""
+_PIECES_A_CHUNK = 2_048
 OMISSIONS = "NOT-INCLUDED.txt"
 _UNSAFE = re.compile(r"[\x00-\x1f\\]|^[. ]*\Z")
 _ZIP_SECONDS_MIN, _ZIP_SECONDS_MAX = 315_532_800, 2**32 - 1
@@ -155,7 +156,10 @@ async def _write_archive(
             heading = f"Not in this archive: {len(omitted):,} of {len(entries):,} objects.\n\n"
             archive.writestr(OMISSIONS, heading + "".join(omitted))
         await asyncio.to_thread(archive.close)
-    yield b"".join(output.take())
+    directory = output.take()
+    for start in range(0, len(directory), _PIECES_A_CHUNK):
+        await asyncio.sleep(0)
+        yield b"".join(directory[start : start + _PIECES_A_CHUNK])
 
 
 def _describe_file(name: str, size: int, modified_unix_ms: int) -> ZipInfo:
