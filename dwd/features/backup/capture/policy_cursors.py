@@ -127,6 +127,8 @@ class PolicyCursor:
     """
     control_changed_unix_ms: int = 0
     """When the cluster's control state was first seen to differ from the digest in `control`."""
+    has_control_changes: bool = False
+    """Whether the control state was ever archived as changes, which release 1.4 cannot read."""
     checkpoint: Checkpoint | None = None
     """Where the next incremental backup continues, if a run has trimmed the hold and has not finished."""
 

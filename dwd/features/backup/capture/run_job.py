@@ -383,6 +383,7 @@ class RunKind:
                 loss=loss,
                 control=await asyncio.to_thread(control_digest, control),
                 control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
+                has_control_changes=record is not None and record.value.has_control_changes,
             )
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)

@@ -14,6 +14,7 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.control import snapshot_control
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.kinds import KINDS
 from dwd.features.backup.repository.archive import load_control
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.salvage import reader as salvage
@@ -162,3 +163,11 @@ async def test_base_is_locked_for_as_long_as_the_changes_to_it(archive, monkeypa
     monkeypatch.setattr(control_archiver.Writer, "_apply_object_lock", lock)
     assert await archive.ship(CreateUser(name="ann"))
     assert {str(file.relative_to(archive.keep.directory)) for file in archive.files()} <= set(locked)
+
+
+async def test_rollback_warns_once_changes_are_archived(archive):
+    (check,) = (check for kind in KINDS for check in kind.rollback_checks)
+    assert await check.find(archive.dr) == []
+    assert await archive.ship(CreateUser(name="ann"))
+    await archive.keep.back_up("b")
+    assert await check.find(archive.dr) == ["p"]
