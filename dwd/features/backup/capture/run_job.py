@@ -361,11 +361,10 @@ class RunKind:
             ended_unix_ms=dr.clock.unix_ms(),
             added_bytes=cursor.added_bytes,
         )
-        await runs(dr, policy.repo).put(zero_padded_name(run.backup), run, fence=job.fence)
-        await repo_lock.keep_trees(dr, policy.repo, job, name, ())
-        loss, record = await _find_loss(writer.repository, manifest, job.id), await self._cursors.find(name)
-        if record is not None and record.value.loss == loss:
-            loss = record.value.loss
+        await self._record_run(job, policy.repo, run)
+        loss = await _find_loss(writer.repository, manifest, job.id)
+        earlier = record.value if (record := await self._cursors.find(name)) else PolicyCursor()
+        loss = earlier.loss if earlier.loss == loss else loss
         if cursor.archive:
             await self._cursors.update(
                 name,
@@ -382,11 +381,16 @@ class RunKind:
                 archive=manifest.hold if policy.continuous else 0,
                 loss=loss,
                 control=await asyncio.to_thread(control_digest, control),
-                control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
-                has_control_changes=record is not None and record.value.has_control_changes,
+                control_changed_unix_ms=earlier.control_changed_unix_ms,
+                has_control_changes=earlier.has_control_changes,
             )
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
+
+    async def _record_run(self, job: RunningJob, repo: str, run: Run) -> None:
+        """Records a finished backup, whose checkpoints need no longer be kept."""
+        await runs(self._dr, repo).put(zero_padded_name(run.backup), run, fence=job.fence)
+        await repo_lock.keep_trees(self._dr, repo, job, run.policy, ())
 
     async def _stop_old_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
         """Brings the policy's old archive of continuous changes up to the backup's timestamp, and then stops it.
