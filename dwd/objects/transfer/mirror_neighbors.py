@@ -6,17 +6,13 @@ both delete for the same source. Of two mirrors that cannot share a target, the 
 
 from __future__ import annotations
 
-from contextlib import suppress
 from functools import partial
 
-from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.transfer.bucket_pair import BucketOpener
-from dwd.objects.transfer.core.target_history import read_mark
-from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.mirror_job import MirrorSpec
 from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.reservations import is_same_server, make_overlap_error
@@ -24,7 +20,6 @@ from dwd.objects.transfer.same_bucket import Opener, Unproven, compare_listings,
 
 RETEST_SECONDS = 600.0
 """How long a proof is used without a new look. A host name may come to lead to another server."""
-_MARK_SAMPLES = 8
 _PROOFS_MAX = 1_000
 
 
@@ -62,7 +57,7 @@ class NeighborFinder:
         """Returns the neighbors of a mirror. `job` is None for a plan, which writes nothing.
 
         Raises Conflict remote.overlap if it cannot share the target with an earlier mirror, because one of them deletes
-        or copies versions.
+        or copies versions. A mirror of versions cannot hold its deletions back, so it raises for a later mirror too.
         """
         neighbors, open_source = [], self._places.here if spec.outward else self._places.there
         for mirror in list_mirrors(self._view):
@@ -72,14 +67,15 @@ class NeighborFinder:
             has_same_source = spec.between.here == other.between.here and (
                 spec.outward or self._share_remote_bucket(spec, other)
             )
-            if (has_same_source and spec.deletes == other.deletes) or not (is_earlier or spec.deletes):
+            is_alike = has_same_source and (spec.deletes, spec.versions) == (other.deletes, other.versions)
+            if is_alike or not (is_earlier or spec.deletes):
                 continue
             if (is_shared := await self._share_target(spec, other, may_write=job is not None)) is False:
                 continue
             name, doubt = job_name(mirror.job.job), ""
             if isinstance(is_shared, Unproven):
                 doubt = f"remote {other.between.remote} may lead to this bucket, and the test failed ({is_shared.why})"
-            elif is_earlier and (spec.deletes or other.deletes or spec.versions or other.versions):
+            elif spec.versions or (is_earlier and (spec.deletes or other.deletes or other.versions)):
                 hint = f"choose another bucket or prefix, or end that mirror first: `dwctl job cancel {name}`"
                 raise make_overlap_error(describe_target(spec), f"mirror {name}", hint=hint)
             source = partial(open_source, other.between) if is_earlier and not has_same_source else None
@@ -112,15 +108,14 @@ class NeighborFinder:
         if (proof := self._proofs.get(key)) and now < proof.retest_at:
             return proof.is_shared
         target, open_other = await self._places.there(spec.between), partial(self._places.there, other.between)
-        has_other_source = spec.between.here != other.between.here
         listings = await compare_listings(target, open_other, prefix)
         is_shared: bool | Unproven = False
         if proof and (isinstance(listings, Unproven) or listings is proof.listings):
             is_shared, listings = proof.is_shared, proof.listings
         elif isinstance(listings, Unproven):
-            return (has_other_source and await self._has_copies_of(other, target, prefix)) or listings
+            return listings
         elif listings is not False:
-            is_likely = bool(listings) and has_other_source
+            is_likely = bool(listings) and spec.between.here != other.between.here
             if not may_write:
                 return is_likely
             if isinstance(is_shared := await _test_by_writing(target, open_other, prefix), Unproven):
@@ -129,15 +124,6 @@ class NeighborFinder:
             self._proofs.clear()
         self._proofs[key] = _Proof(is_shared=bool(is_shared), listings=listings, retest_at=now + RETEST_SECONDS)
         return is_shared
-
-    async def _has_copies_of(self, other: MirrorSpec, target: RemoteBucket, prefix: str) -> bool:
-        """Returns whether the target has a mirror's copy of one of the first objects in the other mirror's source."""
-        with suppress(NotFound):  # that source has been deleted
-            originals = await read_first_page(await self._places.here(other.between), prefix=prefix, after="")
-            for original in originals[:_MARK_SAMPLES]:
-                if (copy := await target.find(original.key)) and read_mark(copy) == original.modified_unix_ms:
-                    return True
-        return False
 
     def _share_remote_bucket(self, first: MirrorSpec, second: MirrorSpec) -> bool:
         return first.between.there == second.between.there and is_same_server(

@@ -14,10 +14,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from functools import partial
 
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
@@ -34,6 +34,7 @@ from dwd.objects.transfer.reservations import (
     is_same_server,
     make_overlap_error,
 )
+from dwd.objects.transfer.same_bucket import PROBE_SECONDS, Opener
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
@@ -137,6 +138,7 @@ class _GuardedTarget(PrefixView):
         super().__init__(whole, "")
         self._reservations, self._refresh, self._find_neighbors = reservations, refresh, find_neighbors
         self._neighbors: Sequence[Neighbor] | None = None
+        self._failing: set[str] = set()
         self._finding = asyncio.Lock()
         self._refusal: Conflict | None = None
         """Why an earlier mirror forbids any change. A sweep goes on past a failed write, but not a failed listing."""
@@ -150,7 +152,7 @@ class _GuardedTarget(PrefixView):
             listing, passed, start = self._whole.pages(prefix=prefix, after=start), start, None
             async with aclosing(listing) as pages:
                 async for page in pages:
-                    self._neighbors = None
+                    self._neighbors, self._failing = None, set()
                     if free := tuple(entry for entry in page if self._find_owner(entry.key) is None):
                         yield free
                     if page and (end := self._find_end_of_reservation(page[-1].key)) > max(page[-1].key, passed):
@@ -198,9 +200,26 @@ class _GuardedTarget(PrefixView):
         if owner := self._find_owner(key):
             raise Conflict(OVERLAP, f"in the target, this key belongs to {owner}")
         for other in await self._load_neighbors():
-            with suppress(NotFound):  # that mirror's source bucket or remote has been deleted
-                if other.open_source and key.startswith(other.prefix) and await (await other.open_source()).find(key):
-                    raise Conflict(OVERLAP, f"in the target, this key {other.describe()}")
+            if other.open_source is None or not key.startswith(other.prefix):
+                continue
+            if (has_key := await self._ask_source(other.name, other.open_source, key)) is True:
+                raise Conflict(OVERLAP, f"in the target, this key {other.describe()}")
+            if has_key is None and await self._whole.find(key):
+                why = f"this key may belong to mirror {other.name}, whose source does not answer"
+                raise Conflict(OVERLAP, f"in the target, {why}")
+
+    async def _ask_source(self, mirror: str, open_source: Opener, key: str) -> bool | None:
+        """Returns whether another mirror's source has the key. If it fails, it is not asked until the next listing."""
+        if mirror in self._failing:
+            return None
+        try:
+            async with asyncio.timeout(PROBE_SECONDS):
+                return await (await open_source()).find(key) is not None
+        except NotFound:  # that bucket or remote has been deleted
+            return False
+        except (DwError, TimeoutError):
+            self._failing.add(mirror)
+            return None
 
     async def _load_neighbors(self) -> Sequence[Neighbor]:
         """Raises Conflict remote.overlap if an earlier mirror forbids any change."""

@@ -149,11 +149,13 @@ async def test_mirror_under_another_address_is_noticed_before_its_copies_are_del
     await copy(sides.near, written, "theirs")
     await fill(sides.far, {"stray": b""})
     listed = [entry async for page in target.pages() for entry in page]
-    if is_same:
+    if is_down:  # copies of the earlier mirror's source prove nothing, since a canceled mirror may have left them
+        assert len(await target.delete(listed)) == len(listed)
+    elif is_same:
         with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
             await target.delete(listed)
     else:
-        assert len(await target.delete(listed)) == is_down
+        await target.delete(listed)
     assert set(await held(sides.far)) == ({"stray", "theirs"} if is_same else {"stray"} if is_down else set())
 
 
@@ -344,6 +346,28 @@ async def test_keys_of_the_earlier_source_are_not_overwritten_while_its_address_
     with pytest.raises(Conflict, match="may belong to mirror j1"):
         await fill(target, {"a": b"2"})
     assert await held(two.sides.far) == {"a": b"kept", "free": b"2"}
+
+
+async def test_new_keys_are_copied_while_the_source_of_an_earlier_inward_mirror_is_down(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    inward = ARGUMENTS | {"outward": "no", "delete": "no"}
+    two.other.spec, two.failure = read_spec(inward | {"remote": "alias"}), Unavailable("remote.unreachable", "down")
+    target = await two.guard.protect(read_spec(inward), 2, two.sides.near)
+    await fill(target, {"new": b"2"})
+    with pytest.raises(Conflict, match="may belong to mirror j1, whose source does not answer"):
+        await fill(target, {"a": b"2"})
+    assert await held(two.sides.near) == {"a": b"1", "new": b"2"}
+
+
+@pytest.mark.parametrize(
+    ("other", "own", "job"),
+    [({"versions": "yes"}, {}, 2), ({"versions": "yes", "remote": "alias"}, {"versions": "yes"}, 0)],
+)
+async def test_mirror_of_versions_shares_its_target_with_no_other_kind_of_mirror(monkeypatch, other, own, job):
+    two, inward = await TwoAddresses().open(monkeypatch, is_same=False), ARGUMENTS | {"outward": "no"}
+    two.other.spec = read_spec(inward | other)
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await two.guard.protect(read_spec(inward | own), job, two.sides.near)
 
 
 def test_single_key_overlaps_its_prefixes_but_no_longer_key():
