@@ -28,6 +28,7 @@ EXTENDED_METHODS = {
     # Only programs call these. dwd never does.
     "AdminMethods.create_iam_group",
     "AdminMethods.list_backup_policies",
+    "AdminMethods.list_buckets",
     "AdminMethods.put_oidc_provider",
     "AdminMethods.set_iam_group",
     "AdminMethods.set_ldap",
