@@ -271,6 +271,21 @@ async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(m
     assert (await two.run_later_mirror()).deleted == 1
 
 
+@pytest.mark.parametrize("code", ["remote.no_such_bucket", "remote.no_such_upload"])
+@pytest.mark.parametrize("is_empty_at_first", [True, False])
+async def test_gateway_that_knows_only_its_own_uploads_is_not_taken_for_another_server(
+    monkeypatch, code, is_empty_at_first
+):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+    two.alias.parts = AsyncMock(side_effect=NotFound(code, "unknown"))
+    if is_empty_at_first:
+        await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
+    await two.keep("old")
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await two.run_later_mirror()
+    assert await held(two.sides.far) == {"old": b"kept"}
+
+
 async def test_address_that_comes_to_lead_to_the_same_server_is_noticed(monkeypatch):
     two = await TwoAddresses().open(monkeypatch, is_same=False)
     await fill(two.sides.far, {"a": b"1"})
