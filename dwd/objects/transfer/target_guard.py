@@ -19,6 +19,7 @@ from functools import partial
 
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
+from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView
@@ -205,11 +206,11 @@ class _GuardedTarget(PrefixView):
             if (has_key := await self._ask_source(other.name, other.open_source, key)) is True:
                 raise Conflict(OVERLAP, f"in the target, this key {other.describe()}")
             if has_key is None and await self._whole.find(key):
-                why = f"this key may belong to mirror {other.name}, whose source does not answer"
+                why = f"this key may belong to mirror {other.name}, whose source does not answer for it"
                 raise Conflict(OVERLAP, f"in the target, {why}")
 
     async def _ask_source(self, mirror: str, open_source: Opener, key: str) -> bool | None:
-        """Returns whether another mirror's source has the key. If it fails, it is not asked until the next listing."""
+        """Returns whether another mirror's source has the key. One that is down is skipped until the next listing."""
         if mirror in self._failing:
             return None
         try:
@@ -217,8 +218,9 @@ class _GuardedTarget(PrefixView):
                 return await (await open_source()).find(key) is not None
         except NotFound:  # that bucket or remote has been deleted
             return False
-        except (DwError, TimeoutError):
-            self._failing.add(mirror)
+        except (DwError, TimeoutError) as error:
+            if isinstance(error, TimeoutError) or is_outage(error):
+                self._failing.add(mirror)
             return None
 
     async def _load_neighbors(self) -> Sequence[Neighbor]:

@@ -374,6 +374,19 @@ async def test_new_keys_are_copied_while_the_source_of_an_earlier_inward_mirror_
     assert await held(two.sides.near) == {"a": b"1", "new": b"2"}
 
 
+async def test_key_that_the_earlier_source_refuses_holds_no_other_key_back(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    inward = ARGUMENTS | {"outward": "no", "delete": "no"}
+    two.other.spec = read_spec(inward | {"remote": "alias"})
+    two.alias.find = AsyncMock(side_effect=[PermissionDenied("remote.denied", "denied"), None])
+    await fill(two.sides.near, {"b": b"1"})
+    target = await two.guard.protect(read_spec(inward), 2, two.sides.near)
+    with pytest.raises(Conflict, match="may belong to mirror j1"):
+        await fill(target, {"a": b"2"})
+    await fill(target, {"b": b"2"})
+    assert await held(two.sides.near) == {"a": b"1", "b": b"2"}
+
+
 @pytest.mark.parametrize(
     ("other", "own", "job"),
     [({"versions": "yes"}, {}, 2), ({"versions": "yes", "remote": "alias"}, {"versions": "yes"}, 0)],
