@@ -161,6 +161,8 @@ class AutoFailover:
         for peer in peers:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
             settled = settled and await parts.anti_entropy.advance_sync_check(own, peer, proof)
+        for peer in peers:  # on outdated disks, it refuses requests until its own catch-up has ended too
+            settled = settled and not await parts.gate.why_behind(federation.charter, own, peer)
         if settled and not await self._has_refused_changes(federation, peers):
             await parts.change_config(lambda config: transitions.readmit(config, own, parts.clock.unix_ms()))
 

@@ -24,6 +24,7 @@ from dwd.regions.failover.unplanned import FenceKind
 from dwd.regions.replication import sender
 from dwd.regions.replication.anti_entropy import Bookmark
 from dwd.regions.replication.rollback.purge import Purge
+from dwd.regions.replication.rollback.worker import RollbackWatch
 from dwd.runtime.worker import Progress
 from tests.sim.regions.nemesis import Nemesis
 from tests.sim.regions.site import Site
@@ -166,3 +167,17 @@ async def test_loss_is_not_counted_against_old_disks_of_the_target(eu: Site, us:
         await fail_over(eu, us)
         await asyncio.sleep(SETTLE_SECONDS)
         assert read_loss_basis(us) is LossBasis.ESTIMATE
+
+
+@in_two_regions
+async def test_fenced_region_reopens_only_when_it_serves_objects_again(eu: Site, us: Site, net: Nemesis) -> None:
+    def read_state() -> RegionState:
+        return us.meta.view.federation().charter.region_by_name("eu").state
+
+    with patch.object(RollbackWatch, "_is_caught_up", return_value=False):
+        await lose_a_write(eu)
+        await fail_over(eu, us)
+        await asyncio.sleep(4 * SETTLE_SECONDS)
+        assert (keys(eu), read_state()) == ({"later"}, RegionState.FENCED)
+    await asyncio.sleep(SETTLE_SECONDS)
+    assert (read_state(), eu.regions.why_not_ready()) == (RegionState.ACTIVE, "")
