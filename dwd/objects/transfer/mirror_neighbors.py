@@ -118,14 +118,12 @@ class NeighborFinder:
             is_likely = bool(listings) and spec.between.here != other.between.here
             if not may_write:
                 return is_likely
-            is_shared = await _test_by_writing(target, open_other, prefix, lists_equal=bool(listings))
+            is_shared = await _test_by_writing(target, open_other, prefix)
             if isinstance(is_shared, Unproven):
                 return is_likely or is_shared
         if len(self._proofs) >= _PROOFS_MAX:
             self._proofs.clear()
-        rests_on_upload = listings is None and not is_shared  # the first copies will confirm or disprove it
-        retest_at = now if rests_on_upload else now + RETEST_SECONDS
-        self._proofs[key] = _Proof(is_shared=bool(is_shared), listings=listings, retest_at=retest_at)
+        self._proofs[key] = _Proof(is_shared=bool(is_shared), listings=listings, retest_at=now + RETEST_SECONDS)
         return is_shared
 
     def _share_remote_bucket(self, first: MirrorSpec, second: MirrorSpec) -> bool:
@@ -138,11 +136,6 @@ def describe_target(spec: MirrorSpec) -> str:
     return f"the target, {spec.between.url if spec.outward else f'bucket {spec.between.here}'},"
 
 
-async def _test_by_writing(
-    target: RemoteBucket, open_other: Opener, prefix: str, *, lists_equal: bool
-) -> bool | Unproven:
-    """An unknown upload does not outweigh equal listings, because some gateways know only their own uploads."""
-    is_shared = await shares_uploads(target, open_other, prefix)
-    if isinstance(is_shared, Unproven) or (lists_equal and not is_shared):
-        return await shares_objects(target, open_other, prefix)
-    return is_shared
+async def _test_by_writing(target: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
+    """A known upload proves one bucket. An unknown one proves nothing, because some gateways know only their own."""
+    return await shares_uploads(target, open_other, prefix) is True or await shares_objects(target, open_other, prefix)

@@ -1,6 +1,7 @@
 """Tests whether two addresses lead to one bucket.
 
-Each test returns True or False only if it has proof. An address that is down, or that refuses the test, proves nothing.
+An address that is down, or that refuses the test, proves nothing. Neither does an upload that the other address does
+not know, unless the server is known to share its uploads between its gateways, as dwd does.
 """
 
 from __future__ import annotations

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import nullcontext
+import secrets
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -259,7 +260,7 @@ async def test_deletions_wait_if_no_test_can_be_written(monkeypatch):
     assert (tally.deleted, tally.trouble_count) == (0, 1)
 
 
-@pytest.mark.parametrize("proof", ["listings", "upload"])
+@pytest.mark.parametrize("proof", ["listings", "object"])
 async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(monkeypatch, proof):
     two = await TwoAddresses().open(monkeypatch, is_same=False)
     if proof == "listings":
@@ -272,18 +273,55 @@ async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(m
 
 
 @pytest.mark.parametrize("code", ["remote.no_such_bucket", "remote.no_such_upload"])
-@pytest.mark.parametrize("is_empty_at_first", [True, False])
-async def test_gateway_that_knows_only_its_own_uploads_is_not_taken_for_another_server(
-    monkeypatch, code, is_empty_at_first
-):
+@pytest.mark.parametrize("is_empty", [True, False])
+async def test_gateway_that_knows_only_its_own_uploads_is_not_taken_for_another_server(monkeypatch, code, is_empty):
     two = await TwoAddresses().open(monkeypatch, is_same=True)
     two.alias.parts = AsyncMock(side_effect=NotFound(code, "unknown"))
-    if is_empty_at_first:
-        await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
-    await two.keep("old")
+    if not is_empty:
+        await two.keep("old")
     with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
         await two.run_later_mirror()
-    assert await held(two.sides.far) == {"old": b"kept"}
+    assert await held(two.sides.far) == ({} if is_empty else {"old": b"kept"})
+
+
+async def test_unknown_upload_allows_no_deletion_during_a_later_outage(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+    two.alias.parts = AsyncMock(side_effect=NotFound("remote.no_such_upload", "unknown"))
+    with suppress(Conflict):
+        await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
+    await two.keep("old")
+    two.failure = Unavailable("remote.unreachable", "down")
+    with suppress(Conflict):
+        await two.run_later_mirror()
+    assert "old" in await held(two.sides.far)
+
+
+async def test_unknown_upload_allows_no_deletion_while_writes_disturb_the_listings(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=True)
+    two.alias.parts, far = AsyncMock(side_effect=NotFound("remote.no_such_upload", "unknown")), two.sides.far
+    await two.keep("old")
+
+    async def list_between_writes(**options):
+        await fill(far, {"busy": secrets.token_bytes(8)})
+        pages = [page async for page in far.pages(**options)]
+        await fill(far, {"busy": secrets.token_bytes(8)})
+        for page in pages:
+            yield page
+
+    two.alias.pages = list_between_writes
+    with pytest.raises(Conflict, match="overlaps the data of mirror j1"):
+        await two.run_later_mirror()
+    assert "old" in await held(far)
+
+
+async def test_server_that_proved_to_be_another_is_not_asked_again_after_each_listing(monkeypatch):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    target = await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far)
+    two.alias.pages = Mock(side_effect=TimeoutError())
+    for key in "abc":
+        await fill(target, {key: b"1"})
+        assert key in await held(target)
+    two.alias.pages.assert_not_called()
 
 
 async def test_address_that_comes_to_lead_to_the_same_server_is_noticed(monkeypatch):
