@@ -13,6 +13,7 @@ same name is recognized by the objects in it.
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
@@ -39,6 +40,8 @@ from dwd.objects.transfer.same_bucket import PROBE_SECONDS, Opener
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
+_FAILURES_MAX = 3
+"""After this many failed lookups in a row, a source counts as down. The client has retried each of them."""
 _LAST_CHARACTER = "~"
 """No owner of a reservation uses a greater character in its own part of a key."""
 
@@ -139,7 +142,8 @@ class _GuardedTarget(PrefixView):
         super().__init__(whole, "")
         self._reservations, self._refresh, self._find_neighbors = reservations, refresh, find_neighbors
         self._neighbors: Sequence[Neighbor] | None = None
-        self._failing: set[str] = set()
+        self._failures: Counter[str] = Counter()
+        """How many lookups in a row have failed at each other mirror's source."""
         self._finding = asyncio.Lock()
         self._refusal: Conflict | None = None
         """Why an earlier mirror forbids any change. A sweep goes on past a failed write, but not a failed listing."""
@@ -153,7 +157,7 @@ class _GuardedTarget(PrefixView):
             listing, passed, start = self._whole.pages(prefix=prefix, after=start), start, None
             async with aclosing(listing) as pages:
                 async for page in pages:
-                    self._neighbors, self._failing = None, set()
+                    self._neighbors, self._failures = None, Counter()
                     if free := tuple(entry for entry in page if self._find_owner(entry.key) is None):
                         yield free
                     if page and (end := self._find_end_of_reservation(page[-1].key)) > max(page[-1].key, passed):
@@ -211,17 +215,21 @@ class _GuardedTarget(PrefixView):
 
     async def _ask_source(self, mirror: str, open_source: Opener, key: str) -> bool | None:
         """Returns whether another mirror's source has the key. One that is down is skipped until the next listing."""
-        if mirror in self._failing:
+        if self._failures[mirror] >= _FAILURES_MAX:
             return None
         try:
             async with asyncio.timeout(PROBE_SECONDS):
-                return await (await open_source()).find(key) is not None
+                found = await (await open_source()).find(key)
         except NotFound:  # that bucket or remote has been deleted
             return False
         except (DwError, TimeoutError) as error:
             if isinstance(error, TimeoutError) or is_outage(error):
-                self._failing.add(mirror)
+                self._failures[mirror] = _FAILURES_MAX
+            elif error.retryable:
+                self._failures[mirror] += 1
             return None
+        self._failures[mirror] = 0
+        return found is not None
 
     async def _load_neighbors(self) -> Sequence[Neighbor]:
         """Raises Conflict remote.overlap if an earlier mirror forbids any change."""

@@ -425,6 +425,18 @@ async def test_key_that_the_earlier_source_refuses_holds_no_other_key_back(monke
     assert await held(two.sides.near) == {"a": b"1", "b": b"2"}
 
 
+@pytest.mark.parametrize("keys_per_failure", [1, 2])
+async def test_earlier_source_counts_as_down_only_after_several_failures_in_a_row(monkeypatch, keys_per_failure):
+    two = await TwoAddresses().open(monkeypatch, is_same=False)
+    inward = ARGUMENTS | {"outward": "no", "delete": "no"}
+    two.other.spec = read_spec(inward | {"remote": "alias"})
+    answers = [Unavailable("remote.internal_error", "failed"), None][:keys_per_failure]
+    two.alias.find = AsyncMock(side_effect=answers * 10)
+    target = await two.guard.protect(read_spec(inward), 2, two.sides.near)
+    await fill(target, {f"new{number}": b"2" for number in range(10)})
+    assert two.alias.find.await_count == (3 if keys_per_failure == 1 else 10)
+
+
 @pytest.mark.parametrize(
     ("other", "own", "job"),
     [({"versions": "yes"}, {}, 2), ({"versions": "yes", "remote": "alias"}, {"versions": "yes"}, 0)],
