@@ -26,7 +26,7 @@ async def test_gap_is_noted_when_records_may_be_lost(
     topology = SimpleNamespace(nodes=(), shard_map=SimpleNamespace(ranges=(), reshardings=()))
     node.meta.view.topology = node.meta.view.topology_or_none = lambda: topology
     node.meta.groups, node.meta.control = lambda: (CONTROL_GROUP, AUDIT_GROUP), AsyncMock()
-    node.meta.read = AsyncMock(return_value=topology)
+    node.meta.read, node.meta.refresh_view = AsyncMock(return_value=topology), AsyncMock()
     node.clock, node.deadline, node.note_event = ManualClock(), float, events.append
     nothing_to_repair = recovery.RepairReport(warnings=(), unavailable=())
     monkeypatch.setattr(recovery, "repair_shard_map", AsyncMock(return_value=nothing_to_repair))

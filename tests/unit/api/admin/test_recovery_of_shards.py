@@ -14,7 +14,9 @@ from dwd.base.ids import hex_id
 from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
+from dwd.meta.freshness import Freshness
 from dwd.raft.quorum_loss.plan import BROKEN, GroupMember, RecoveryOrder, RecoveryPlan
+from tests.support.fakes.manual_clock import ManualClock
 from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
 
 
@@ -72,9 +74,27 @@ async def test_repeated_recovery_gives_up_on_a_silent_survivor_only_if_it_is_nam
     node.clock, node.deadline = SimpleNamespace(monotonic=count(step=RETRY_SECONDS + 1).__next__), float
     node.meta.read, node.meta.view.topology = AsyncMock(return_value=topology), lambda: topology
     node.meta.control, node.meta.version = AsyncMock(), lambda _: REPAIR_VERSION
-    node.known_nodes = lambda: (ASKED, GONE)
+    node.known_nodes, node.meta.refresh_view = lambda: (ASKED, GONE), AsyncMock()
     options = {"ordered_by": "admin", "force": True, "without": list(map(hex_id, lost))}
     with pytest.raises(DwError, match=error) if error else nullcontext():
         steps = [step async for step in recovery.apply_recovery(node, plan.hash, (), **options)]
         assert "counts as lost" in steps[-1].warnings[-1]
     assert node.meta.control.called == (not error)
+
+
+async def test_recovery_finishes_only_when_its_node_accepts_calls_again(monkeypatch):
+    node = context(monkeypatch, Finder(), tells=False)
+    plan = RecoveryPlan(epoch=0, nodes=(ASKED,), gone=(GONE,), alive=(), groups=())
+    order = RecoveryOrder(epoch=7, plan=plan, installations=(), ordered_by="admin", ordered_unix_ms=0)
+    answer = recovery._Answer(report=replace(report(ASKED), epoch=7), orders=(order,))
+    monkeypatch.setattr(recovery, "_inspect_all_nodes", AsyncMock(return_value=[answer]))
+    nothing_to_repair = recovery.RepairReport(warnings=(), unavailable=())
+    monkeypatch.setattr(recovery, "repair_shard_map", AsyncMock(return_value=nothing_to_repair))
+    topology = SimpleNamespace(shard_map=ShardMap(epoch=1, ranges=(ShardRange(start=b"", group=1),)))
+    node.clock, node.deadline = ManualClock(), float
+    node.meta.read, node.meta.view.topology = AsyncMock(return_value=topology), lambda: topology
+    freshness = Freshness(SimpleNamespace(read_index=AsyncMock(), serves=lambda _: True), node.clock)
+    node.meta.control, node.meta.refresh_view = AsyncMock(), freshness.refresh
+    freshness.explain_unfit = lambda: "" if node.meta.control.called else "the recovery is not recorded yet"
+    steps = recovery.apply_recovery(node, plan.hash, (), ordered_by="admin")
+    assert [freshness.is_fresh() async for step in steps if step.finished] == [True]
