@@ -12,9 +12,10 @@ import pytest
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
+from dwd.base.json_form import from_json
 from dwd.base.units import format_duration, format_instant
 from dwd.features.slo.core.outages import CONFIRM_SECONDS
-from dwd.features.slo.core.uptime import SAMPLE_SECONDS
+from dwd.features.slo.core.uptime import SAMPLE_SECONDS, Uptime
 from dwd.runtime.clock import SystemClock
 from tests.console.visitor import Visitor
 from tests.integration.faulty import Faulty
@@ -63,6 +64,15 @@ def let_pass(seconds: float) -> None:
     until("the time has passed", lambda: CLOCK.monotonic() >= end, seconds=seconds + 5)
 
 
+def await_saved_history(cluster: Cluster, name: str) -> None:
+    """A killed node forgets that it served since its last save, and so cannot cover the previous node's restart."""
+    file, wanted = cluster.root / name / "data" / "uptime.json", CLOCK.unix_ms() // 1000 + SAMPLE_SECONDS
+    until(
+        "its history is saved",
+        lambda: file.exists() and from_json(Uptime, file.read_bytes()).last.unix_seconds >= wanted,
+    )
+
+
 def cause_outage(cluster: Cluster, number: signal.Signals, names: list[str], cure: Callable[[], None]) -> float:
     """Returns how long it took until the cluster was healthy again."""
     let_pass(3 * SAMPLE_SECONDS)  # service that no sample sees would not separate two outages
@@ -109,6 +119,8 @@ def test_only_total_outages_of_three_nodes_count(make_cluster: Callable[..., Clu
     cluster = await_measuring(make_cluster(3))
     apply(cluster, STRICT, tmp_path)
     for name in cluster.names:
+        if name != "n1":
+            await_saved_history(cluster, name)
         cluster.act("stop" if name == "n1" else "kill", name)
         cluster.act("start", name)
         cluster.wait_healthy()
