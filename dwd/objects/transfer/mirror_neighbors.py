@@ -16,7 +16,14 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.mirror_job import MirrorSpec
 from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.reservations import is_same_server, make_overlap_error
-from dwd.objects.transfer.same_bucket import Opener, Unproven, compare_listings, shares_objects, shares_uploads
+from dwd.objects.transfer.same_bucket import (
+    Opener,
+    Unproven,
+    check_probe_listing,
+    compare_listings,
+    shares_objects,
+    shares_uploads,
+)
 
 RETEST_SECONDS = 600.0
 """How long a proof is used without a new look. A host name may come to lead to another server."""
@@ -137,5 +144,10 @@ def describe_target(spec: MirrorSpec) -> str:
 
 
 async def _test_by_writing(target: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
-    """A known upload proves one bucket. An unknown one proves nothing, because some gateways know only their own."""
+    """A known upload proves one bucket. An unknown one proves nothing, because some gateways know only their own.
+
+    A test that cannot succeed writes nothing, because each pass repeats it, and the target may keep every write.
+    """
+    if unproven := await check_probe_listing(open_other, prefix):
+        return unproven
     return await shares_uploads(target, open_other, prefix) is True or await shares_objects(target, open_other, prefix)

@@ -58,6 +58,16 @@ async def compare_listings(bucket: RemoteBucket, open_other: Opener, prefix: str
     return None if theirs - before - after else True
 
 
+async def check_probe_listing(open_other: Opener, prefix: str) -> Unproven | None:
+    """Returns why the other bucket cannot be searched for a probe object, or None if it can."""
+    try:
+        async with asyncio.timeout(PROBE_SECONDS):
+            _ = await _is_listed(await open_other(), _name_probe(prefix))
+    except (DwError, TimeoutError) as error:
+        return _describe_failure(error)
+    return None
+
+
 async def shares_uploads(bucket: RemoteBucket, open_other: Opener, prefix: str) -> bool | Unproven:
     """Returns whether the other bucket knows an empty upload that is begun in this one. The upload is aborted."""
     key = _name_probe(prefix)
@@ -82,25 +92,25 @@ async def shares_objects(bucket: RemoteBucket, open_other: Opener, prefix: str) 
     Unlike `shares_uploads`, this needs only the permissions of any mirror, but a bucket with versioning keeps a trace.
     """
     key = _name_probe(prefix)
-
-    async def is_listed(listed: RemoteBucket) -> bool:
-        async with aclosing(listed.pages(prefix=key)) as pages:
-            return any([bool(page) async for page in pages])
-
     try:
         etag = await bucket.put(key, GivenBody(_CONTENT))
     except DwError as error:
         return _describe_failure(error)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
-            if await is_listed(await open_other()):
+            if await _is_listed(await open_other(), key):
                 return True
-        return False if await is_listed(bucket) else Unproven(why="the test object was deleted")
+        return False if await _is_listed(bucket, key) else Unproven(why="the test object was deleted")
     except (DwError, TimeoutError) as error:
         return _describe_failure(error)
     finally:
         with suppress(DwError):
             _ = await bucket.delete([RemoteObject(key=key, size=len(_CONTENT), etag=etag, modified_unix_ms=0)])
+
+
+async def _is_listed(bucket: RemoteBucket, key: str) -> bool:
+    async with aclosing(bucket.pages(prefix=key)) as pages:
+        return any([bool(page) async for page in pages])
 
 
 def _name_probe(prefix: str) -> str:

@@ -260,6 +260,24 @@ async def test_deletions_wait_if_no_test_can_be_written(monkeypatch):
     assert (tally.deleted, tally.trouble_count) == (0, 1)
 
 
+@pytest.mark.parametrize("is_same", [True, False])
+async def test_no_probe_is_written_that_the_other_key_may_not_list(monkeypatch, is_same):
+    two = await TwoAddresses().open(monkeypatch, is_same=is_same)
+    far, list_pages = two.sides.far, two.alias.pages
+    await two.keep("old")
+
+    def list_exact_prefix(*, prefix="", after=""):
+        if prefix:
+            raise PermissionDenied("remote.denied", "denied")
+        return list_pages(after=after)
+
+    two.alias.pages = list_exact_prefix
+    far.put, far.begin_upload = AsyncMock(wraps=far.put), AsyncMock(wraps=far.begin_upload)
+    tally = await prune(two.sides, await two.guard.protect(read_spec(ARGUMENTS), 2, far))
+    assert (far.put.await_count, far.begin_upload.await_count) == (0, 0)
+    assert (tally.deleted, tally.trouble_count) == (0, 1)
+
+
 @pytest.mark.parametrize("proof", ["listings", "object"])
 async def test_outage_of_a_server_that_proved_to_be_another_holds_nothing_back(monkeypatch, proof):
     two = await TwoAddresses().open(monkeypatch, is_same=False)
