@@ -6,20 +6,30 @@ A small bucket is counted while the job is planned. A large one is counted in th
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from contextlib import aclosing
 from dataclasses import asdict
-from typing import ClassVar
+from typing import ClassVar, Protocol
 
 from dwd.base.frozen import frozen
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.core.names import NULL
+from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.own_versions import OwnVersions
 
 PLANNED_PAGES_MAX = 20
+
+
+class _Entry(Protocol):
+    @property
+    def key(self) -> str: ...
+
+    @property
+    def size(self) -> int: ...
 
 
 @frozen
@@ -45,7 +55,7 @@ async def count_first_pages(bucket: RemoteBucket, prefix: str) -> Count:
             if pages_read == PLANNED_PAGES_MAX:
                 return count
             pages_read += 1
-            count = _add_page(count, len(page), sum(entry.size for entry in page), count.after)
+            count = _add_page(count, page)
     return Count(objects=count.objects, bytes=count.bytes, whole=True)
 
 
@@ -55,16 +65,16 @@ class _VersionCount(Count):
 
 async def count_versions(source: HttpVersions, target: OwnVersions, prefix: str) -> Count:
     """Counts versions as `count_first_pages` counts objects. Raises InvalidArgument if the target cannot store them."""
-    count = size = pages_read = 0
+    count, pages_read = Count(), 0
     has_versions, whole = False, True
     async with aclosing(source.pages(prefix=prefix, after="", limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
             if not (whole := pages_read < PLANNED_PAGES_MAX):
                 break
-            count, size, pages_read = count + len(page), size + sum(entry.size for entry in page), pages_read + 1
-            has_versions |= any(entry.marker or entry.version != NULL for entry in page)
+            count, pages_read = _add_page(count, page), pages_read + 1
+            has_versions |= any(entry.marker or entry.version != NULL for entry in page if not is_probe(entry.key))
     await target.require_compatible(has_versions=has_versions, has_locks=await source.bucket.has_object_lock())
-    return _VersionCount(objects=count, bytes=size, whole=whole)
+    return _VersionCount(objects=count.objects, bytes=count.bytes, whole=whole)
 
 
 async def count_all_versions(job: RunningJob, source: HttpVersions, prefix: str) -> None:
@@ -75,8 +85,7 @@ async def count_all_versions(job: RunningJob, source: HttpVersions, prefix: str)
     count = Count(**json.loads(job.cursor)) if job.cursor else Count()
     async with aclosing(source.pages(prefix=prefix, after=count.after, limit=LIST_PAGE_MAX)) as pages:
         async for page in pages:
-            if page:
-                count = _add_page(count, len(page), sum(entry.size for entry in page), page[-1].key)
+            count = _add_page(count, page)
             await job.report(total=count.bytes, cursor=json.dumps(asdict(count)).encode())
 
 
@@ -85,11 +94,13 @@ async def count_all(job: RunningJob, bucket: RemoteBucket, prefix: str) -> None:
     count = Count(**json.loads(job.cursor)) if job.cursor else Count()
     async with aclosing(bucket.pages(prefix=prefix, after=count.after)) as pages:
         async for page in pages:
-            if page:
-                count = _add_page(count, len(page), sum(entry.size for entry in page), page[-1].key)
+            count = _add_page(count, page)
             cursor = json.dumps(asdict(count), separators=(",", ":")).encode()
             await job.report(total=count.bytes, cursor=cursor)
 
 
-def _add_page(count: Count, objects: int, size: int, after: str) -> Count:
-    return Count(objects=count.objects + objects, bytes=count.bytes + size, after=after)
+def _add_page(count: Count, page: Sequence[_Entry]) -> Count:
+    """Leaves out dwd's probe objects, which no job transfers."""
+    sizes = [entry.size for entry in page if not is_probe(entry.key)]
+    after = page[-1].key if page else count.after
+    return Count(objects=count.objects + len(sizes), bytes=count.bytes + sum(sizes), after=after)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
@@ -10,6 +11,7 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.units import MIB
+from dwd.objects.core.names import NULL
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.transfer import size_estimate
 from dwd.objects.transfer.core.comparison import MODIFIED
@@ -285,6 +287,30 @@ async def test_parts_go_when_the_job_is_cancelled(sides: TwoSides) -> None:
     cursor = b'{"troubles":[],"uploads":[' + str(begun).replace("'", '"').encode() + b"]}"
     await kind.cancelled(SoloJob(plan, ARGUMENTS, cursor=cursor))
     assert sides.ours._buckets["dst"].uploads == {}
+
+
+@pytest.mark.parametrize("pages_max", [0, 20])
+async def test_probe_objects_are_not_counted(sides, monkeypatch, pages_max):
+    monkeypatch.setattr(size_estimate, "PLANNED_PAGES_MAX", pages_max)
+    await fill(sides.far, {f".dwd-probe-{'0' * 16}": b"probe", "k": b"1"})
+    kind = ImportKind(sides)
+    plan = await kind.plan(ARGUMENTS, force=False)
+    job = SoloJob(plan, ARGUMENTS)
+    await kind.run(job)
+    assert (plan.total if pages_max else job.total) == 1
+
+
+async def test_probe_versions_are_not_counted_and_need_no_versioning():
+    async def pages(**_options):
+        yield [SimpleNamespace(key=f".dwd-probe-{'0' * 16}", size=5, version="v1", marker=False)]
+        yield [SimpleNamespace(key="k", size=1, version=NULL, marker=False)]
+
+    source = SimpleNamespace(pages=pages, bucket=SimpleNamespace(has_object_lock=AsyncMock(return_value=False)))
+    target, job = AsyncMock(), AsyncMock(cursor=b"")
+    assert str(await size_estimate.count_versions(source, target, "")) == "1 version, 1 B"
+    target.require_compatible.assert_awaited_once_with(has_versions=False, has_locks=False)
+    await size_estimate.count_all_versions(job, source, "")
+    assert job.report.await_args.kwargs["total"] == 1
 
 
 async def test_job_can_be_cancelled_while_it_counts(sides: TwoSides, monkeypatch: pytest.MonkeyPatch) -> None:
