@@ -20,6 +20,7 @@ from tests.support.fakes.vendors import Hook, OpsGenie, PagerDuty, Slack
 
 pytestmark = pytest.mark.campaign
 PICTURES = "mkdir -p pictures/a && for n in 1 2 3 4; do head -c 300000 /dev/urandom > pictures/a/$n.jpg; done"
+PROBE_N2 = "curl -s -o /dev/null -w '%{http_code}' http://10.0.0.2:7490/health/ready"
 
 
 @pytest.fixture
@@ -120,6 +121,7 @@ def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machi
     page = Reader(three, "use-a-load-balancer")
     three.configure("n2", page.settings)
     Reader(three, "upgrade-by-hand").through("node list")  # it checks the settings of n2, and restarts it
+    until("n2 is ready", lambda: "200" in three.run(PROBE_N2))
     page.through()
     page = Reader(three, "serve-s3-over-tls")
     three.configure("n1", page.settings)
