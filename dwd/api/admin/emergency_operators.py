@@ -117,6 +117,8 @@ class EmergencyOperators:
         if self._clock.unix_ms() >= entry.until_unix_ms:
             await self._end(context, entry, Outcome.FAILED, "expired before the quorum was back")
             return
+        # A recovery may have emptied the local replica, from which the active version and the scopes are read.
+        await context.meta.refresh_view(deadline=context.deadline())
         listing = await context.meta.read(ListOperators(), deadline=context.deadline())
         old = next((row for row in listing.operators if row.name == entry.name), None)
         if self._entries.get(entry.name) != entry:

@@ -354,6 +354,15 @@ async def test_operator_works_without_quorum_and_becomes_ordinary(survivor, stan
     ]
 
 
+async def test_operator_becomes_ordinary_although_the_recovery_emptied_its_nodes_replica(survivor) -> None:
+    peer, control = await survivor.issue("ann"), survivor.control
+    control.active = 1
+    control.refresh_view.side_effect = lambda **_: setattr(control, "active", VERSION)
+    await survivor.regain_quorum()
+    assert survivor.role_of(peer) is Role.ADMIN
+    assert survivor.events[-1].outcome is Outcome.OK
+
+
 async def test_operator_ends_after_a_day_without_quorum(survivor) -> None:
     peer = await survivor.issue("ann")
     survivor.now_ms += DAY_MS + 60_000
