@@ -85,6 +85,8 @@ class MapRepairer:
                 return RepairReport(warnings=tuple(self._warnings), unavailable=unavailable)
 
     async def _repair(self, skipped_ids: int) -> tuple[GroupId, ...]:
+        if self._meta.version(CONTROL_GROUP) < REPAIR_VERSION:  # the recovery may have emptied the local replica
+            await self._meta.refresh_view(deadline=self._make_deadline())
         shard_map = await self._read_map()
         stored, standings = await self._survey(shard_map)
         current = await self._read_map()

@@ -11,7 +11,7 @@ import pytest
 from dwd.api.admin.rpc import recovery
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import hex_id
-from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS
+from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS, SKIPPED_IDS, MapRepairer
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.freshness import Freshness
@@ -98,3 +98,11 @@ async def test_recovery_finishes_only_when_its_node_accepts_calls_again(monkeypa
     freshness.explain_unfit = lambda: "" if node.meta.control.called else "the recovery is not recorded yet"
     steps = recovery.apply_recovery(node, plan.hash, (), ordered_by="admin")
     assert [freshness.is_fresh() async for step in steps if step.finished] == [True]
+
+
+async def test_shard_ids_are_skipped_although_the_recovery_emptied_this_nodes_replica():
+    topology = SimpleNamespace(shard_map=ShardMap(epoch=1, last_group=1, ranges=(ShardRange(start=b"", group=1),)))
+    meta = SimpleNamespace(read=AsyncMock(return_value=topology), control=AsyncMock(), refresh_view=AsyncMock())
+    meta.version = lambda _: REPAIR_VERSION if meta.refresh_view.await_count else 1
+    await MapRepairer(meta, ManualClock(), AsyncMock(return_value=[report(ASKED)])).run(skip_ids=True)
+    assert [call.args[0].last_group for call in meta.control.await_args_list] == [1 + SKIPPED_IDS]
