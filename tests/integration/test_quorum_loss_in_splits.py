@@ -63,8 +63,10 @@ def test_one_recovery_finishes_the_job(make_cluster, nodes, verb, step, is_publi
         job, children = ("shard", "merge", "2", "--yes"), [4]
     with ExitStack() as stack:
         stalling = [survivor] if is_published else cluster.names
-        processes = {name: restart_stalling(cluster, name, step, stack) for name in stalling}
-        cluster.wait_healthy()
+        processes = {}
+        for name in stalling:  # of two nodes, the one that stops last hands its votes to the other
+            processes[name] = restart_stalling(cluster, name, step, stack)
+            cluster.wait_healthy()
         cluster.dwctl(*job, "--no-wait").good()
         until("the job stalls", lambda: all(STALLED in cluster.log(name) for name in stalling))
         if is_published:
