@@ -88,10 +88,6 @@ tour-sql: $(READY) ## query from dwctl, psql and a dashboard
 ## writes dist/tours/sql.md; needs psql
 	$(PY) -m perf.demos.tours.sql
 
-# Former names.
-tour-seeing: tour-monitoring
-tour-trust: tour-compliance
-
 ##@ Development
 
 # Exactly what CI runs. The tests come last: their closing line ends the output.
@@ -139,9 +135,6 @@ proto: $(READY) ## generate dwd/pb from proto/
 docs: $(READY) ## generate the reference pages and deploy/dwd.toml
 	$(PY) tools/docs.py
 
-former-names: $(READY) ## declare former Python names for type checkers
-	$(PY) -m tools.former_names
-
 site: $(READY) ## build the manual as a site in dist/site
 	$(PY) -m tools.site dist/site
 
@@ -153,7 +146,6 @@ generated: $(READY)
 	$(PY) tools/protos.py --check
 	$(PY) tools/docs.py --check
 	$(PY) -m tools.dashboards --check
-	$(PY) -m tools.former_names --check
 
 lock: ## resolve the dependencies into the lock files
 ## UPGRADE=1 upgrades all; ONLY="a b" upgrades those

@@ -3,8 +3,6 @@
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-import dwd  # noqa: F401 - it installs the finder of former module paths
-
 __all__ = ["Client", "Job", "Plan"]
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ Source: AWS Architecture Blog, "Exponential Backoff And Jitter".
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.clock import Rng
 
@@ -28,8 +28,3 @@ def double_pause(last: N, first: N, longest: N) -> N:
 def add_jitter(pause: float, rng: Rng) -> float:
     """Randomly shortens the pause by up to half, so that callers do not retry together. Uses one random number."""
     return pause * rng.uniform(0.5, 1.0)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    doubled = double_pause
-    jittered = add_jitter

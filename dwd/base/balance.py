@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from enum import Enum
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from dwd.base.clock import Rng
 from dwd.base.frozen import frozen
@@ -72,9 +72,6 @@ class Balancer:
         ties = self._rng.bits(_TIE_BITS * len(costs))
         mask = (1 << _TIE_BITS) - 1
         return sorted(range(len(costs)), key=lambda i: (costs[i], ties >> (_TIE_BITS * i) & mask))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        order = rank_candidates
 
 
 def _clamp_latency(seconds: float) -> float:

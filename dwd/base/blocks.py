@@ -6,8 +6,6 @@ blocks. The block store uses that row to find the block's fragments.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch
 
@@ -70,9 +68,6 @@ class StoredBlock:
         """Whether the block needs repair or re-encoding to reach its intended redundancy."""
         return bool(self.handoffs or self.missing or self.wanted)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        not_as_wanted = lacks_target_redundancy
-
 
 @frozen
 class BundleMember:
@@ -120,8 +115,3 @@ class Owner:
 
 UNKNOWN_OWNER = Owner(bucket="", key="")
 """The owner of a fragment whose header is unreadable. Its block may belong to any bucket, and so to any shard."""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    lies_in_depot = is_remote_tier_profile
-    placement_of = get_placement_bits

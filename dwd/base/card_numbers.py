@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 CHARACTERS_MAX = 23
 """The longest written form: 19 digits in five groups."""
@@ -88,8 +87,3 @@ def _extract_card_number(written: str, gap: str) -> str:
     """Returns the card number's digits, or "" if invalid. A fifth group may be a trailing security code."""
     digits = written.replace(gap, "")
     return next((number for number in (digits, digits[:16] if gap else "") if is_card_number(number)), "")
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    masked = mask_card_digits
-    card_numbers = find_card_numbers

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.errors import InvalidArgument
 
@@ -37,7 +37,3 @@ def match_spelling(text: str, words: Iterable[str]) -> str:
 def _normalize(text: str) -> str | bool:
     word = text.strip().lower().replace("_", "-")
     return _BOOLEANS.get(word, word)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    spelled_as = match_spelling

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 CONTEXT_VARIABLE = "DWCTL_CLUSTER"
 """Names the cluster that dwctl talks to."""
@@ -30,7 +29,3 @@ def s3_variables(s3: Mapping[str, str]) -> dict[str, str]:
 def format_shell_exports(variables: Mapping[str, str]) -> list[str]:
     """Returns the lines that set the variables in a POSIX shell."""
     return [f"unset {' '.join(STALE)}", *(f"export {name}={shlex.quote(value)}" for name, value in variables.items())]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    shell_lines = format_shell_exports

@@ -6,7 +6,6 @@ When two regions write the same key concurrently, the write that loses may be ke
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 CONFLICT_MARK = ".conflict-"
 _ENDING = re.compile(r"[^/]+-[0-9a-f]{15}")
@@ -25,7 +24,3 @@ def strip_conflict_suffixes(key: str) -> str | None:
         if not key or not _ENDING.fullmatch(ending):
             return original
         original = key
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    original_key = strip_conflict_suffixes

@@ -12,7 +12,6 @@ import re
 import shlex
 import unicodedata
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 _CONTROLS = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _BLANKS = re.compile(r"[\u034f\u115f\u1160\u17b4\u17b5\u3164\uffa0\ufe00-\ufe0f\U000e0100-\U000e01ef]")
@@ -96,13 +95,3 @@ def escape_unencodable(stream: object) -> None:
         stream.reconfigure(
             encoding="utf-8" if name == "ascii" and not stream.isatty() else name, errors="backslashreplace"
         )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    code_points = escape_code_points
-    shell_word = quote_for_shell
-    shows = is_visible_at
-    visible = escape_invisible
-    visible_json = escape_json_text
-    visible_lines = escape_lines
-    accept_any_character = escape_unencodable

@@ -6,7 +6,6 @@ The records are stored in the configuration that all regions share (`dwd.base.re
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId
@@ -147,8 +146,3 @@ _DESCRIPTIONS = {
 def describe_partition(value: str) -> str:
     """Describes a kind of partition. An unknown kind, from a newer release, is returned unchanged."""
     return f"{Partition(value).description} ({value})" if value in _DESCRIPTIONS else value
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    partition_in_words = describe_partition
-    Manner = FailoverKind

@@ -12,7 +12,7 @@ writer (`dwd.base.writers`).
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from dwd.base.errors import Corrupt, VersionRefused
 
@@ -74,11 +74,3 @@ def damaged_headers_error() -> Corrupt:
 
 def _encode_json(value: object) -> bytes:
     return json.dumps(value, separators=(",", ":"), ensure_ascii=False).encode()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    trace_of_origin = origin_search_bytes
-    trace_of_tag = tag_search_bytes
-    damaged_headers = damaged_headers_error
-    join_headers = encode_header_parts
-    split_headers = decode_header_parts

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.frozen import frozen
 
@@ -129,10 +129,3 @@ def _format_help(parameter: Any) -> str:
     if isinstance(default, bool) or not default or "default" in text.lower():
         return text
     return f"{text} Default: {default}."
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    below = list_subcommands
-    is_verb = is_runnable
-    choices = list_choices
-    page_of = build_help_page

@@ -7,7 +7,7 @@ Node, group, replica and device IDs are unique across regions. They are 63-bit i
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, NewType
+from typing import NewType
 
 from dwd.base.errors import InvalidArgument
 
@@ -99,7 +99,3 @@ def stamp_from_unix_ms(unix_ms: int) -> Stamp:
 def stamp_ms(stamp: Stamp) -> int:
     """Converts a hybrid logical timestamp to Unix milliseconds."""
     return stamp >> STAMP_COUNTER_BITS
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    stamp_of = stamp_from_unix_ms

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_exact_seconds
@@ -96,8 +95,3 @@ def _parse_unix_ms(text: str, now_unix_ms: int, *, ahead: bool) -> int:
     if match := _RELATIVE.fullmatch(text):
         ahead, text = match[1] == "+" or bool(match[3]), match[2] or match[4] or match[5]
     return now_unix_ms + (1 if ahead else -1) * int(parse_exact_seconds(text) * 1000)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    interpretation = explain_parsed_time
-    restore_point = normalize_restore_time

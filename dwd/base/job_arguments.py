@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dwd.base.choices import match_spelling
 from dwd.base.instants import normalize_restore_time, parse_time
@@ -111,9 +110,3 @@ def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) 
 
 def _apply_rewrites(arguments: Mapping[str, str], rewrites: Mapping[str, Rewrite]) -> dict[str, str]:
     return {name: text and rewrites.get(name, str)(text) for name, text in arguments.items()}
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    normalized = normalize_arguments
-    with_plain_values = normalize_values
-    with_plain_words = normalize_choices

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.units import GIB, KIB, MIB, TIB
 
@@ -94,8 +92,3 @@ It excludes the shards' page caches, because the daemon would need that memory i
 """
 SQL_BYTES_MIN = 768 * MIB
 """The memory that one query and the SQL cache use with default settings."""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    ballast_of = ballast_bytes
-    reserve_of = disk_reserve_bytes

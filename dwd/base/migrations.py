@@ -10,7 +10,6 @@ import hashlib
 import json
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation, VersionRefused
 from dwd.base.frozen import frozen
@@ -84,7 +83,3 @@ def checksum_changed_error(what: str, where: str) -> VersionRefused:
         f"{what} has another checksum in this binary than in {where}",
         hint="run the released build on every node; a change to a migration has to be a new migration",
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    checksum_changed = checksum_changed_error

@@ -14,7 +14,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import asdict
 from enum import StrEnum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base import gates
 from dwd.base.errors import Corrupt
@@ -104,9 +104,6 @@ class Rule:
         named = not _NAMES[event].isdisjoint(self.events)
         return named and key.startswith(self.prefix) and key.endswith(self.suffix)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        wants = matches
-
 
 def is_minio_event(name: str) -> bool:
     """Returns whether only MinIO has this event name. `mc` asks for some of them by default."""
@@ -153,7 +150,3 @@ def _decode_rule(fields: dict[str, Any]) -> Rule:
     for text in (rule.rule_id, rule.webhook, rule.prefix, rule.suffix, *rule.events):
         str.encode(text)  # raises for invalid strings: shards must not fail on it in the middle of a command
     return rule
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    with_legacy_names = to_legacy_rules

@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from fractions import Fraction
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
@@ -174,10 +173,3 @@ def _size_error(message: str, hint: str = "use a value like 512KiB, 64MiB or 1Gi
 
 def _duration_error(message: str, hint: str = "use a value like 30s, 10m, 1h or 1d") -> InvalidArgument:
     return InvalidArgument("units.duration", message, hint=hint)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    in_unit = convert_to_unit
-    plain_duration = normalize_duration
-    plain_rate = normalize_rate
-    exact_seconds = parse_exact_seconds

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.units import counted
 
 
@@ -14,7 +12,3 @@ def describe_single_copies(buckets: int, nodes: int, blocks: int = 0) -> str:
     if blocks:
         return f"there is only one copy of {counted(blocks, 'block', commas=True)}"
     return "there is only one copy of the metadata and the small objects" if nodes == 1 else ""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    single_copies = describe_single_copies

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import field
 from enum import IntEnum
-from typing import TYPE_CHECKING
 
 from dwd.base import gates
 from dwd.base.errors import NotFound, Unavailable
@@ -145,13 +144,6 @@ class FederationConfig:
         """Returns the region of that number, even a removed one. Raises NotFound geo.no_such_region."""
         return _require_region((region for region in self.regions if region.number == number), number)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        named = region_by_name
-        numbered = region_by_number
-        pact_of = find_strong_config
-        stand_ins = rank_failover_targets
-        strong_only_in = list_strong_buckets_only_in
-
 
 @frozen
 class Federation:
@@ -195,12 +187,6 @@ class Federation:
         )
         return f"region {self.own.name} is {state} and does not accept writes{instead}"
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        uncounted_fence = find_unassessed_failover
-        others = other_regions
-        is_switching = is_in_planned_failover
-        why_closed = explain_write_refusal
-
 
 def region_closed_error(why: str) -> Unavailable:
     """Returns the error for a rejected write. `why` comes from `Federation.explain_write_refusal`."""
@@ -213,8 +199,3 @@ def _require_region(regions: Iterable[Region], wanted: str | int) -> Region:
     raise NotFound(
         "geo.no_such_region", f"region {wanted!r} not found", hint="run `dwctl region list` to see the regions"
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    region_closed = region_closed_error
-    Charter = FederationConfig

@@ -14,7 +14,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.frozen import frozen
@@ -109,10 +108,3 @@ def require_not_later(version: int, what: str, *, series: str = "") -> None:
             ),
             hint=f"run {later}; `dwctl upgrade rollback` shows whether a rollback is possible",
         )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.base.moved_names import require_in_window as require_in_window  # noqa: PLC0414
-
-    releases_among = parse_releases
-    series_at = series_for_active_version

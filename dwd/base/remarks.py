@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import InvalidArgument
@@ -57,8 +56,3 @@ def _looks_random(word: str) -> bool:
         return False
     capitals, small, digits = (len(run.findall(_ID.sub("", word))) for run in _RUNS)
     return min(capitals, small) > 2 and capitals + small + digits >= RANDOM_RUNS_SHARE * len(word)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    kept_remark = sanitize_remark
-    without_secrets = mask_secrets

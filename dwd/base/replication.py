@@ -10,7 +10,6 @@ import json
 from dataclasses import asdict, replace
 from enum import StrEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.frozen import frozen
@@ -189,17 +188,6 @@ class Replication:
     def peers(self, federation: Federation) -> tuple[Region, ...]:
         """Returns the other regions to which the local region replicates the bucket's writes."""
         return tuple(region for region in federation.peers() if self.is_stored_in(region))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        knows_all = is_established_replica
-        lenders = source_regions
-        seeding = compute_seeding_id
-        succeeding = plan_seeding
-        filters = encode_filters
-        holds = is_stored_in
-        holds_all = is_full_replica
-        as_successor_of = plan_seeding
-        is_established = can_seed_others
 
 
 def parse_consistency(text: str) -> Consistency:

@@ -20,7 +20,7 @@ from contextlib import suppress
 from importlib.util import find_spec
 from operator import ge, lt
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 PYTHON_MIN = (3, 11)
 OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "pyexpat": "expat", "zlib": "zlib"}
@@ -155,9 +155,3 @@ def _parse_version(version: str) -> tuple[int, ...]:
     """Returns the release's numbers, padded so that 2.0 equals 2.0.0. A pre-release counts as its release."""
     release = re.split(r"[^\d.]", version)[0]
     return (*(int(part) for part in release.split(".") if part), 0, 0, 0, 0)[:4]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    refuse_unsupported = exit_if_unsupported
-    dependency_faults = find_dependency_faults
-    interpreter_faults = find_interpreter_faults

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument, NotFound
 
@@ -37,7 +36,3 @@ def resolve_id_prefix(wanted: str, known: Mapping[str, str], *, what: str, see: 
             f"{what}.ambiguous", f"{len(matches)} IDs start with {text}: {listed}{more}", hint="specify a longer prefix"
         )
     return matches[0]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    chosen_id = resolve_id_prefix

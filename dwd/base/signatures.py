@@ -5,8 +5,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
@@ -18,7 +16,3 @@ def is_valid_signature(public_key: bytes, signature: bytes, message: bytes) -> b
     except (InvalidSignature, ValueError):
         return False
     return True
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    is_signed = is_valid_signature

@@ -12,7 +12,6 @@ name that a caller supplies in the catalog first.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 
@@ -39,7 +38,3 @@ def quote_identifier(name: str) -> str:
 def placeholders(count: int) -> str:
     """Returns "?, ?, ?" for a count of 3."""
     return ", ".join("?" * count)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    identifier = quote_identifier

@@ -6,7 +6,6 @@ This is part of the configuration that all regions share (`dwd.base.regions.Fede
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
@@ -74,8 +73,3 @@ def strong_unsupported_error(bucket: str, what: str) -> InvalidArgument:
         f"consistency `strong` of bucket {bucket} does not go together with {what}",
         hint=f"do without that, or choose another level: dwctl geo bucket {bucket} --consistency quorum",
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    changing = strong_changing_error
-    not_offered = strong_unsupported_error

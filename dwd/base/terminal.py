@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from textwrap import wrap
-from typing import TYPE_CHECKING, TextIO
+from typing import TextIO
 
 COLUMNS_UNKNOWN = 80
 """The fallback width for pipes and for terminals that report no size."""
@@ -55,10 +55,3 @@ def wrap_to_width(text: str, width: int) -> list[str]:
     from rich.cells import chop_cells  # noqa: PLC0415 - rich is slow to import
 
     return chop_cells(text, width)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    columns_of = display_width
-    folded = wrap_to_width
-    styled = apply_style
-    width_of = terminal_width

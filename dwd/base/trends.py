@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import linear_regression
-from typing import TYPE_CHECKING
 
 SAMPLES_MIN = 24
 """The minimum number of samples for a trend. A full day of hourly samples keeps busy hours from skewing it."""
@@ -16,7 +15,3 @@ def decline_per_second(values: Sequence[float | None], step_seconds: int) -> flo
     if len(known) < SAMPLES_MIN:
         return None
     return -linear_regression(list(known), list(known.values())).slope
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    fall_per_second = decline_per_second

@@ -6,7 +6,6 @@ import math
 import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -113,17 +112,3 @@ def join_first_few(names: Iterable[object], most: int = 6) -> str:
 def natural_sort_key(name: str) -> str:
     """Returns a natural sort key, which puts n2 before n10."""
     return re.sub("[0-9]+", lambda number: number[0].zfill(20), name)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.base.moved_names import parse_bytes as parse_bytes  # noqa: PLC0414
-    from dwd.base.moved_names import parse_duration as parse_duration  # noqa: PLC0414
-    from dwd.base.moved_names import parse_period as parse_period  # noqa: PLC0414
-    from dwd.base.moved_names import parse_span as parse_span  # noqa: PLC0414
-    from dwd.base.moved_names import parse_time as parse_time  # noqa: PLC0414
-
-    natural = natural_sort_key
-    percent_down = floor_percent
-    time_left = format_time_left
-    years_seconds = years_to_seconds
-    first_few = join_first_few

@@ -9,7 +9,6 @@ the ID.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from dwd.base.regions import Federation, Region
 
@@ -33,9 +32,3 @@ def find_upload_region(upload: str, federation: Federation | None) -> Region | N
 def can_continue_uploads(region: Region, federation: Federation) -> bool:
     """Returns whether uploads that began in the region can continue there."""
     return region.takes_writes or Federation(own=region, charter=federation.charter).is_in_planned_failover()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    keeps_uploads = can_continue_uploads
-    other_home = find_upload_region
-    upload_id = build_upload_id

@@ -8,7 +8,6 @@ numbers have special meanings, such as CURRENT.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
@@ -91,9 +90,6 @@ class Lock:
             return False
         return self.mode is LockMode.COMPLIANCE or not bypass
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        protects = forbids_deletion
-
 
 UNLOCKED = Lock()
 
@@ -109,10 +105,3 @@ class Origin:
     version: str
     stamp: Stamp
     etag: str = ""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    displaced_name = conflict_version_id
-    draft_dot = draft_stamp
-    is_displaced = is_hidden_version
-    draft_name = draft_version_id

@@ -7,7 +7,7 @@ loop, and `run_to_completion` runs it synchronously.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 Result = TypeVar("Result")
 Work = Generator[None, None, Result]
@@ -32,7 +32,3 @@ def collect(made: Iterable[Item], piece: int) -> Work[list[Item]]:
         if not len(items) % piece:
             yield
     return items
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    finish = run_to_completion

@@ -11,7 +11,6 @@ decoding. Encoding 4 MiB as 4+2 takes under 1 ms, which is about the cost of han
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
@@ -73,7 +72,3 @@ def _split_block(profile: Profile, block: Buffer) -> list[Buffer]:
         part = view[index * size : (index + 1) * size]
         fragments.append(part if len(part) == size else bytes(part) + bytes(size - len(part)))
     return fragments
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    pieces_of = map_range_to_fragments

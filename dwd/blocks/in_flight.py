@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -84,6 +84,3 @@ class InFlight(Generic[Q, A]):
     def _wake(self) -> None:
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        ended = pop_finished

@@ -18,7 +18,6 @@ import statistics
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.balance import Load
 from dwd.base.clock import Clock
@@ -300,19 +299,6 @@ class Latencies:
             record = self._records[device] = _Record()
         return record
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        answered = record_response
-        began = record_start
-        failed = record_failure
-        gave_up = record_abandoned
-        load = get_load
-        overtaken = record_hedge_loss
-        probe = claim_probe
-        show = register_gauges
-        sluggish = is_slow
-        usable = is_usable
-        inflight = count_in_flight
-
 
 class UnhedgedLatencies(Latencies):
     """Latency tracking for repair reads, which never hedges and treats no device as slow.
@@ -326,13 +312,3 @@ class UnhedgedLatencies(Latencies):
 
     def is_slow(self, device: DeviceId) -> bool:  # noqa: ARG002
         return False
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        sluggish = is_slow
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import PacedFragments as PacedFragments  # noqa: PLC0414
-    from dwd.blocks.moved_names import repair_reader as repair_reader  # noqa: PLC0414
-
-    Standing = LatencyStatus

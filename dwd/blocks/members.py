@@ -6,8 +6,6 @@ verifies the member's own checksum.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt
@@ -47,7 +45,3 @@ def extract_member(bundle: bytes, member: BundleMember) -> memoryview:
     if crc32c(view) != member.crc32c:
         raise Corrupt("blocks.block_checksum", f"checksum mismatch in bundle member {member.block.hex()}")
     return view
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    cut_member = extract_member

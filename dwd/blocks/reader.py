@@ -14,7 +14,6 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.balance import Balancer
 from dwd.base.blocks import Owner, StoredBlock
@@ -201,10 +200,6 @@ class BlockReader:
             raise
         else:
             self.latencies.record_response(device, began, write=False)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        answers = is_responsive
-        order = rank_sources
 
 
 @dataclass(slots=True)
@@ -435,8 +430,3 @@ def _checksum(views: Sequence[memoryview]) -> int:
     for view in views:
         crc = crc32c(view, crc)
     return crc
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    mismatch = contradicts_row
-    locations = locate_fragments

@@ -7,7 +7,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -442,13 +441,6 @@ class ErasureBlockStore:
         await self._tasks.close()
         self._unregister_metrics()
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        better = find_better_scheme
-        choice = resolve_policy
-        holds = can_write
-        scheme = choose_scheme
-        repair_reader = create_repair_reader
-
 
 def estimate_block_memory(scheme: Profile, length: int) -> int:
     """Returns the bytes of memory needed to hold a block of this length together with its fragments.
@@ -492,7 +484,3 @@ def _skip_refusers(
 def _log_task_failure(task: str, error: BaseException) -> None:
     """Logs a failed fragment request. Debug level is enough, because reads and writes handle their own failures."""
     _log.debug("fragment request failed", task=task, error=str(error))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    memory_of = estimate_block_memory

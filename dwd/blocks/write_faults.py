@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
@@ -66,11 +65,6 @@ class WriteFaults:
         """Clears the fault after a successful write."""
         self._noted.pop(device, None)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        note = record
-        of = find_fault
-        forget = clear_fault
-
 
 class NoPlacement(Busy):
     """There are too few distinct devices for a block's fragments.
@@ -81,8 +75,3 @@ class NoPlacement(Busy):
     def __init__(self, scheme: str, refusers: Mapping[DeviceId, WriteFault]) -> None:
         super().__init__(NO_PLACEMENT, f"not enough devices for all fragments of a {scheme} block")
         self.refusers = refusers
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import LEFTOVERS_MAX as LEFTOVERS_MAX  # noqa: PLC0414
-    from dwd.blocks.moved_names import Leftovers as Leftovers  # noqa: PLC0414

@@ -22,7 +22,6 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING
 
 from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
@@ -162,12 +161,6 @@ class BlockWriter:
             self.faults.record(device, fault, changed_ms=view.changed_ms)
 
     set_back = accept_former_keywords(setback="fault")(note_fault)  # its name in 1.1
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        out_of_reach = is_unreachable
-        takes = is_writable
-        usable = is_preferred
-        why_not = explain_refusal
 
 
 @dataclass(slots=True)
@@ -420,7 +413,3 @@ class _BlockWrite:
             handoffs=handoffs,
             missing=tuple(index for index, device in enumerate(self._places) if device is None),
         )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import NO_PLACEMENT as NO_PLACEMENT  # noqa: PLC0414

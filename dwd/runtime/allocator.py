@@ -19,7 +19,6 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.units import MIB
@@ -213,8 +212,3 @@ class TrimWorker:
 def holes_bytes(info: ctypes.Structure) -> int:
     """Returns the free bytes inside the heaps, excluding the releasable top."""
     return int(info.fordblks) - int(info.keepcost)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    give_memory_back = configure_malloc
-    keeping_no_spare_memory = trim_eagerly

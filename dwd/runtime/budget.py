@@ -22,7 +22,6 @@ import math
 from collections import deque
 from collections.abc import Hashable
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
@@ -71,11 +70,6 @@ class Lease:
         if budget is not None:
             budget.lender.due.pop(self, None)
             budget.release(self.size, self._line, lent=self._lent)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        give = release
-        keep = cancel_lending
-        lend = lend_to_others
 
 
 class _Lender:
@@ -315,10 +309,3 @@ class ByteBudget:
 
     def _find_next_queue(self) -> tuple[Hashable, deque[_Waiter]] | None:
         return next((item for item in self._lines.items() if self._is_within_share(item[1][0].size, item[0])), None)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        give = release
-        holding = hold
-        soon = deadline_after
-        take_now = try_take
-        waiting = waiter_count

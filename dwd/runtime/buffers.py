@@ -9,7 +9,6 @@ from __future__ import annotations
 import ctypes
 import mmap
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.units import GIB, KIB
 from dwd.runtime.files import Buffer
@@ -96,8 +95,3 @@ def iter_page_aligned(buffers: Sequence[Buffer], piece_bytes: int) -> Iterator[m
                 filled = 0
     if filled:
         yield piece[:filled]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    page_aligned = iter_page_aligned
-    uninitialized = allocate_uninitialized

@@ -12,7 +12,7 @@ import os
 import resource
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.frozen import frozen
 from dwd.runtime.system_errors import Meaning, classify_errno
@@ -90,10 +90,6 @@ class Reserve:
                 if classify_errno(error.errno) is not Meaning.SHORT:
                     raise
                 return
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        hold = resize
-        spend = call_with_reserve
 
 
 RESERVED = Reserve()

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import apsw
 
@@ -73,7 +72,3 @@ def skip_closing_checkpoint(connection: apsw.Connection) -> None:
     SQLite would not report errors from that checkpoint.
     """
     connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    raise_checkpoint_errors = install_checkpoint_hook

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING
 
 YOUNG_ONLY = (10_000, 1_000_000, 1_000_000)
 """Garbage collector thresholds that collect only young objects.
@@ -26,9 +25,3 @@ def speed_up_imports() -> Iterator[None]:
         gc.set_threshold(*YOUNG_ONLY)
         afterwards.callback(gc.freeze)
         yield
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.runtime.moved_names import UNWANTED as UNWANTED  # noqa: PLC0414
-
-    importing = speed_up_imports

@@ -10,7 +10,6 @@ import time
 import timeit
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base import checksum
 from dwd.base.buffer_address import address_of
@@ -59,7 +58,3 @@ def install_fastest_crc32c() -> None:
 
 def _time_routine(routine: checksum.Routine, *arguments: int) -> float:
     return min(timeit.repeat(lambda: routine(*arguments), timer=time.thread_time, repeat=TRIALS, number=TRIALS))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    choose_crc32c = install_fastest_crc32c

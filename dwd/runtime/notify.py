@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -58,12 +57,6 @@ class Notifier:
         except OSError as error:
             _log.warning("cannot notify the supervisor", error=str(error))
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        ready = report_ready
-        status = report_status
-        stopping = report_stopping
-        watchdog = ping_watchdog
-
 
 def create_notifier(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:
     """Creates a notifier from NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID."""
@@ -79,7 +72,3 @@ def create_notifier(environment: Mapping[str, str], *, greet: Callable[[], None]
 
 def _to_single_line(text: str) -> str:
     return text.replace("\n", " ")
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    notifier_from = create_notifier

@@ -11,7 +11,6 @@ import contextlib
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.units import KIB, MIB
@@ -248,8 +247,3 @@ def _write_rest(descriptor: int, offset: int, buffers: Sequence[Buffer], written
             count -= len(rest.pop(0))
         if rest and count:
             rest[0] = memoryview(rest[0])[count:]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    read_once = read_uncached
-    sync_draft = sync_temporary_file

@@ -9,7 +9,6 @@ import math
 from collections import deque
 from itertools import compress
 from statistics import median
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
@@ -125,9 +124,6 @@ class Pacer:
         before = self._average if self._average is not None else worked
         self._average = before + PACER_WEIGHT * (worked - before)
         return min(self._average * self._pace, PAUSE_SECONDS_MAX)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        pause_after = compute_pause
 
 
 class LatencySignal:

@@ -13,14 +13,11 @@ import os
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import zstandard
-
-from dwd.base.former_paths import FormerNameLoader
 
 _PACKAGE = "dwd"
 _PARENT = str(Path(__file__).parents[2])
@@ -70,7 +67,7 @@ class _Finder:
         return None if path is None else spec_from_file_location(name, path, loader=_Loader(name, path))
 
 
-class _Loader(FormerNameLoader):
+class _Loader(SourceFileLoader):
     def get_data(self, path: str) -> bytes:
         return read_package_file(path)
 
@@ -83,7 +80,3 @@ class _Loader(FormerNameLoader):
         if status.st_ctime_ns != _pinned[path][0]:
             raise FileNotFoundError(path)
         return {"mtime": status.st_mtime, "size": status.st_size}
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    read_data = read_package_file

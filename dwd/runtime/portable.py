@@ -18,7 +18,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.buffer_address import address_of
 from dwd.base.units import MIB
@@ -254,9 +253,3 @@ def _read_mode(path: Path) -> int | None:
 def _raise_unless_unsupported(error: OSError) -> None:
     if error.errno not in libc.UNSUPPORTED:
         raise error
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    memory_file = create_memory_file
-    publish = link_or_rename
-    reserve = preallocate

@@ -15,7 +15,6 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.units import MIB
 
@@ -120,9 +119,3 @@ def _read_links(directory: Path) -> Iterator[str]:
 
 def _read_rows(table: Path) -> list[str]:
     return table.read_text().splitlines()[1:] if table.exists() else []
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    ended = wait_for_exit
-    exit_without_memory = exit_if_out_of_memory
-    lock_holder = find_lock_holder

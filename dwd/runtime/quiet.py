@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -87,7 +86,3 @@ class QuietWatch:
         if self._period is not None:
             self._period = None
             self._on_end()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        has_lasted = is_quiet_since
-        require = add_condition

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.limits import DEVICE_PROCESS_BYTES, PROCESS_BYTES, SQL_BYTES_MIN
 from dwd.runtime import portable
@@ -88,9 +87,3 @@ def _find_cgroups(root: Path, controller: str) -> Iterator[Path]:
         if not controllers or controller in controllers.split(","):
             inner = Path(name.lstrip("/"))
             yield from (root / "sys/fs/cgroup" / controllers / part for part in (inner, *inner.parents))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    kernel_text = read_kernel_file
-    suitable_workers = choose_worker_count
-    suits_device_processes = can_fit_device_processes

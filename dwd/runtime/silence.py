@@ -11,7 +11,6 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING
 
 
 class ProgressWatch:
@@ -23,9 +22,6 @@ class ProgressWatch:
     @property
     def seconds_since_progress(self) -> float:
         return self.now() - self.moved_at
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        silent_seconds = seconds_since_progress
 
 
 _WATCHES: ContextVar[tuple[ProgressWatch, ...]] = ContextVar("progress watches", default=())
@@ -66,8 +62,3 @@ async def limit_inactivity(seconds: float, *, first_seconds: float | None = None
                 yield
             finally:
                 timer.cancel()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    limit_silence = limit_inactivity
-    note_progress = record_progress

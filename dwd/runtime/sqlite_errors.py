@@ -10,7 +10,6 @@ Hazard: a failed sync (SQLITE_IOERR_FSYNC) may have lost data, so it never count
 from __future__ import annotations
 
 import errno
-from typing import TYPE_CHECKING
 
 import apsw
 
@@ -27,7 +26,3 @@ def find_exhaustion_errno(error: apsw.Error) -> int | None:
     if isinstance(error, apsw.CantOpenError) or extended in _OPENING:
         return find_descriptor_shortage()
     return None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    short_of = find_exhaustion_errno

@@ -18,7 +18,6 @@ import errno
 import resource
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, DwError, NoSpace, StorageFailed
 
@@ -101,12 +100,3 @@ def find_descriptor_shortage() -> int | None:
     except OSError as error:
         return error.errno if classify_errno(error.errno) is Meaning.SHORT else None
     return errno.EMFILE if used + SCARCE_DESCRIPTORS > resource.getrlimit(resource.RLIMIT_NOFILE)[0] else None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    count_open = count_open_descriptors
-    is_short = find_descriptor_shortage
-    meaning = classify_errno
-    shortage = build_shortage_error
-    translated = translate_os_error
-    translated_sync = translate_sync_error

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from dwd.base.errors import Busy, Unavailable
 
@@ -105,6 +105,3 @@ class Tasks:
         error = task.exception()
         if error is not None:
             self._on_failure(task.get_name(), error)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        spawn_around = spawn_wrapper

@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 PIECE_BYTES_MAX = 256 * 1024
 PIECES_PER_SECOND = 50
@@ -63,9 +62,6 @@ class Shaper:
             self.carried_bytes += len(piece)
             await writer.drain()
             pieces.task_done()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        take = read_chunks
 
 
 async def forward(

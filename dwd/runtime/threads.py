@@ -15,7 +15,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from queue import SimpleQueue
-from typing import TYPE_CHECKING
 
 from dwd.runtime.system_errors import build_shortage_error
 
@@ -95,8 +94,3 @@ def deprioritize_other_threads() -> None:
             with suppress(ProcessLookupError):
                 if os.sched_getscheduler(thread) == os.SCHED_OTHER:
                     os.sched_setscheduler(thread, os.SCHED_BATCH, os.sched_param(0))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    put_threads_behind = deprioritize_other_threads
-    started_pool = start_thread_pool

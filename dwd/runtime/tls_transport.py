@@ -10,7 +10,7 @@ import socket
 import ssl
 from functools import cache
 from types import ModuleType
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import structlog
 
@@ -121,7 +121,3 @@ def _load_aiofastnet() -> ModuleType | None:
         _log.warning("cannot load aiofastnet: TLS needs more CPU time", error=str(error))
         return None
     return aiofastnet
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    is_fast = has_aiofastnet

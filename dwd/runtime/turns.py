@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Generator
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 Result = TypeVar("Result")
 TURNS_FOR_OTHERS = 4
@@ -52,7 +52,3 @@ class _LoopLocal(threading.local):
 
 
 _loop_local = _LoopLocal()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    in_turns = run_in_steps

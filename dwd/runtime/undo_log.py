@@ -36,7 +36,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Rng
 from dwd.base.frozen import frozen
@@ -314,7 +313,3 @@ def _find_logged_files(directory: Path) -> dict[str, Path]:
 def _get_log_name(path: Path) -> str:
     status = path.stat()
     return f"data-{status.st_dev}-{status.st_ino}"
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    of_child = lock_child_directory

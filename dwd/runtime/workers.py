@@ -17,7 +17,6 @@ import asyncio
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -313,7 +312,3 @@ class _Run:
             last_error=self.last_error,
             last_error_ms=self.last_error_ms,
         )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.runtime.moved_names import BACKOFF_DOUBLINGS_MAX as BACKOFF_DOUBLINGS_MAX  # noqa: PLC0414

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 import yaml
 
@@ -198,7 +198,3 @@ def _parse_scalar(text: str) -> object:
     if _NUMBER.fullmatch(text) and str(number := json.loads(text)) == text.replace(".0e", "e"):
         return number
     return _WORDS.get(text.lower(), text)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    invalid_at = build_config_error

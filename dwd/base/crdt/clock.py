@@ -17,7 +17,6 @@ tracking".
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import RegionId, Stamp, stamp_ms
@@ -76,7 +75,3 @@ def check_clock_skew(dot: Stamp, now: Stamp) -> None:
             f"a change is stamped {ahead_ms / 1000:.1f} s ahead of the clock of the region that is to take it",
             hint="set the clocks of both regions; the change is taken once its time has come",
         )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    require_in_time = check_clock_skew

@@ -13,7 +13,6 @@ Source: Shapiro et al. 2011, "A comprehensive study of convergent and commutativ
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.crdt.clock import Vector, covers, lowest_dot, region_of, vector_of
 from dwd.base.crdt.notes import UNEDITED, Notes, merge_notes
@@ -98,10 +97,6 @@ class Register:
         """The latest timestamp (dot) of the write and its metadata edits."""
         return max((self.dot, *self.notes.seen))
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        dated = client_dot
-        is_unvoted = lacked_quorum
-
 
 def overwrite(old: Register | None, dot: Stamp, *, deleted: bool = False) -> Register:
     """Returns the register after a write in this region."""
@@ -129,7 +124,3 @@ def overwrites_unseen(winner: Register, loser: Register) -> bool:
     A deletion that loses does not count as a conflict.
     """
     return not loser.deleted and winner.rank > loser.rank and not covers(winner.vector, loser.dot)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    displaces = overwrites_unseen

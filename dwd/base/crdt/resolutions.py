@@ -16,7 +16,6 @@ after such a resolution, the resolution is retracted.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.crdt.clock import covers, dot_at, vector_of
 from dwd.base.crdt.register import Register, Ruling, overwrite
@@ -111,14 +110,3 @@ def is_settled_by_client(loser: Register, current: Register) -> bool:
 
 def _get_ruling(register: Register) -> Ruling:
     return register.ruling or Ruling(winner=register.dot, seen=register.vector, origin=register.dot)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    before_deletion = mark_for_deletion
-    missed_edits = has_missed_edits
-    overrule = build_resolution
-    puts_aside = replaces_client_write
-    restores = holds_restored_version
-    trace_of = build_deletion_trace
-    expire = build_expiry_tombstone
-    is_overtaken = is_settled_by_client

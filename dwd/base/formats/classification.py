@@ -15,7 +15,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from dwd.base import gates
 from dwd.base.choices import parse_choice
@@ -72,9 +71,6 @@ class Label:
 
     def matches(self, key: str, tags: Mapping[str, str]) -> bool:
         return key.startswith(self.prefix) and (self.tag is None or tags.get(self.tag[0]) == self.tag[1])
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        words = description
 
 
 @frozen
@@ -139,14 +135,6 @@ class Classification:
         """Returns one of the legal holds on these classes."""
         return next((hold for hold in self.holds if hold.data_class in classes), None)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        keeps = has_retention_or_hold
-        of = classify_object
-        possible = possible_classes
-        seconds_of = retention_seconds
-        hold_on = find_hold
-        kept_until = retention_end_ms
-
 
 UNCLASSIFIED = Classification()
 
@@ -178,8 +166,3 @@ def encode_classification(value: Classification) -> bytes:
 def decode_classification(document: bytes) -> Classification:
     """Decodes the document. Raises Corrupt, so that an unreadable document is never treated as unclassified."""
     return from_json(Classification, document) if document else UNCLASSIFIED
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    lowers = is_downgrade
-    strictest = strictest_classes

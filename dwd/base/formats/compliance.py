@@ -6,7 +6,7 @@ Hazard: the names of frameworks, checks and states appear in stored histories an
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -127,7 +127,3 @@ def format_check_state(state: str, since_unix_ms: int, why: str) -> str:
     """Formats a state for reports and dwctl: "violated since TIME: WHY"."""
     since = f" since {format_time(since_unix_ms)}" if since_unix_ms else ""
     return f"{state}{since}" + (f": {why}" if why else "")
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    state_words = format_check_state

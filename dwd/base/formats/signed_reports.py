@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt
 
@@ -63,9 +62,3 @@ def _embed_signature(body: bytes, form: str, signature: bytes) -> bytes:
 def _build_message(form: str, body: bytes, version: int | None = None) -> bytes:
     version = version or (2 if form == "pdf" else 1)
     return f"dwd report {version} {form}\n".encode() + body
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    signature_of = extract_signature
-    with_awaited_signature = sign_report_body_async
-    with_signature = sign_report_body

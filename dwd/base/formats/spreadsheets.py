@@ -6,7 +6,6 @@ Source: RFC 4180; CWE-1236.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 _SIGNS = r"\-+=@\uff0d\uff0b\uff1d\uff20"
 _UNSIGNED = r"(?:(?:[0-9]++(?:\.[0-9]*+)?|\.[0-9]++)(?:[eE][-+]?[0-9]++)?%?|inf|infinity|nan)"
@@ -37,7 +36,3 @@ def _escape_field(found: re.Match[str]) -> str:
     if _FORMULA.match(cell) and not _NUMBER.fullmatch(field):
         cell = "'" + cell
     return harmless + (f'"{cell}"' if quoted or ";" in cell or "\t" in cell else cell)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    guarded_csv = escape_csv_formulas

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
 
 from dwd.base.json_form import to_json
 from dwd.base.reports.html_form import as_html
@@ -28,7 +27,3 @@ def json_body(report: object, signer: str) -> bytes:
     """Renders the dataclass as a JSON object that is left open, so that the signature can be appended."""
     document = {**json.loads(to_json(report)), "signer": signer}
     return json.dumps(document, indent=2).removesuffix("\n}").encode() + b","
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    body_of = render_report_body

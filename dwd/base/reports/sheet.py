@@ -6,7 +6,6 @@ The HTML, Markdown and PDF renderers each lay out a `Sheet` and escape all of it
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 
@@ -55,16 +54,7 @@ class Sheet:
         """Returns the tables that have rows."""
         return [section for section in self.sections if section.rows]
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        filled = nonempty_sections
-
 
 def verdict_color(text: str) -> str:
     """Returns the color for a verdict such as "passed" or "failed", or the default color for any other text."""
     return _COLOURS.get(text, INK)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.base.moved_names import visible as visible  # noqa: PLC0414
-
-    colour = verdict_color

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
@@ -170,11 +170,6 @@ class Setting(Generic[T]):
             return (self.kind.parse(text),) if text else ()
         except (InvalidArgument, ValueError):
             return ()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        shown = format_stored
-        key_in = key_for_scope
-        of = effective_value
 
 
 AnySetting = Setting[Any]

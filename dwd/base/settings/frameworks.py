@@ -7,8 +7,6 @@ Invariants: a bucket cannot opt out of a framework that the cluster has enabled.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.keys import split_key
@@ -46,8 +44,3 @@ def enabled_frameworks(stored: Stored, bucket: str = "") -> frozenset[Framework]
         for framework, switch in ENABLED.items()
         if switch.effective_value(stored) or switch.effective_value(stored, bucket=bucket)
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    frameworks_of = enabled_frameworks
-    scope_of = parse_framework_key

@@ -7,7 +7,7 @@ an upgrade, never block a change.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -116,11 +116,6 @@ class Proposal:
                     setting, why, hint="change that setting first, or change both in one `dwctl settings set`"
                 )
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        silenced = find_newly_ineffective
-        unmoved = find_overridden_defaults
-        dangers = list_warnings
-
 
 def no_effect_error(setting: AnySetting, why: str, *, hint: str) -> InvalidArgument:
     """Returns the error for a value that would have no effect."""
@@ -136,7 +131,3 @@ def _evaluate_rule(rule: Rule | None, texts: Texts, scope: Scope) -> str:
 def _resolve_default(setting: AnySetting, texts: Texts) -> Layer[Any]:
     """Returns the layer that would apply without an explicit value."""
     return next(layer for layer in setting.layers(texts) if not layer.key)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    without_effect = no_effect_error

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.slo.objectives import Objective, RequestClass, Unit
 from dwd.base.units import MIB
@@ -45,9 +44,6 @@ class Count:
         for target, source in ((self.buckets, other.buckets), (self.codes, other.codes)):
             for name, bad in source.items():
                 _count_by_name(target, name, bad)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        miss = record_bad
 
 
 _CountersByClass = Mapping[RequestClass | None, tuple[tuple[Count, float], ...]]
@@ -124,11 +120,6 @@ class SloMeter:
             kind: tuple((self._counts[slo.series], slo.bound_seconds) for slo in slos if slo.request_class is kind)
             for kind in (None, *RequestClass)
         }
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        absorb = merge_counts
-        follow = set_objectives
-        served = record_success
 
 
 def _count_by_name(names: dict[str, int], name: str, bad: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from enum import StrEnum
-from typing import TYPE_CHECKING, NamedTuple, assert_never
+from typing import NamedTuple, assert_never
 
 from dwd.base.frozen import frozen
 from dwd.base.policy import Tier, tier_name
@@ -90,10 +90,6 @@ class Objective:
             f", in bucket {self.bucket}." if self.bucket else "."
         )
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        allowed = error_budget
-        promise = description
-
 
 class _Level(NamedTuple):
     availability: float
@@ -165,8 +161,3 @@ def _describe_condition(objective: Objective) -> str:
             )
         case _:
             assert_never(objective.indicator)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    in_force = effective_objectives
-    of_tier = default_objectives

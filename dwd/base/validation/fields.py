@@ -9,7 +9,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Mapping
 from dataclasses import field
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from dwd.base.errors import FieldValue, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.frozen import frozen
@@ -79,9 +79,6 @@ class TextField:
             if not rule.holds(text):
                 refusal = self.refusals.get(rule.name, self.refusal)
                 raise field_error(self.name, rule.name, rule.allowed, refusal, text, **rule.facts(text))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        takes = is_valid
 
 
 @frozen
@@ -153,10 +150,3 @@ def get_declared_field(name: str) -> Declared:
         hint = f"did you mean {' or '.join(similar)}?" if similar else "run `dwctl validate explain` to list the fields"
         raise NotFound("validation.no_such_field", f"unknown field {name[:64]!r}", hint=hint)
     return declaration
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    declared = list_declared_fields
-    declared_as = get_declared_field
-    refused = field_error
-    declare = register_field

@@ -11,7 +11,6 @@ from __future__ import annotations
 import math
 import re
 from json import JSONDecodeError, JSONDecoder
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.rules import UTF8
@@ -178,7 +177,3 @@ class _Reader:
 
 
 _DECODER = JSONDecoder()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    not_json = invalid_json_error

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 
@@ -46,8 +45,3 @@ def is_allowed(media_type: str, allowed: Iterable[str]) -> bool:
     if "+" in rest:
         names.add(f"{kind}/*+{rest.rpartition('+')[2]}")
     return bool(rest) and not names.isdisjoint(allowed)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    essence = normalize_media_type
-    check_allowed = parse_type_pattern

@@ -7,7 +7,6 @@ elements. The alternative encodings are from OWASP "Path traversal".
 from __future__ import annotations
 
 import unicodedata
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from dwd.base.validation.rules import NO_CONTROLS, UTF8, Rule
@@ -70,7 +69,3 @@ PLAIN_PATH = Rule(
     allowed="a path that is safe as a file name: no . or .. element, backslash or colon, even after decoding",
     holds=is_plain_path,
 )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    stays_below = stays_below_root

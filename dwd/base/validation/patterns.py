@@ -7,7 +7,7 @@ Source: Cox, "Regular expression matching can be simple and fast".
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import MIB
@@ -71,10 +71,6 @@ class Pattern:
                 rule="pattern",
                 allowed=allowed,
             )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        is_in = occurs_in
-        steps = estimate_steps
 
 
 def _pattern_error(text: str, why: str) -> InvalidArgument:

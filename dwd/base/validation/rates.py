@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 from collections import OrderedDict
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy
 from dwd.base.frozen import frozen
@@ -70,6 +69,3 @@ class Rates:
             if full_at > now and len(self._full_at) <= CALLERS_MAX:
                 return
             del self._full_at[caller]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        refusal = take_or_get_error

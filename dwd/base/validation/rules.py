@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 
@@ -76,9 +75,3 @@ NO_CONTROLS = pattern_rule("no control characters", r"[^\x00-\x1f\x7f]*+")
 """Rejects characters that could end a header, a log line or a C string early."""
 ONE_LINE = pattern_rule("no control characters except tabs", r"[^\x00-\x08\x0a-\x1f\x7f]*+")
 """Accepts text that is safe as a single header value."""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    form = pattern_rule
-    length = length_rule
-    utf8_bytes = byte_length_rule

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import codecs
 import re
-from typing import TYPE_CHECKING
 
 HEAD_BYTES = 512
 """The number of leading bytes that detection may need."""
@@ -130,8 +129,3 @@ def is_compatible_type(declared: str, found: str) -> bool:
     if found == BINARY:
         return _TEXTUAL.fullmatch(declared) is None
     return _MEDIA.fullmatch(declared) is None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    goes_with = is_compatible_type
-    sniffed = sniff_content_type

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 FAILURES_MAX = 5
 OPEN_SECONDS = 30.0
@@ -69,9 +69,3 @@ class Breaker:
         """Records a request that ended with no result. If it was the trial, the next request takes its place."""
         if self.state is BreakerState.HALF_OPEN:
             self.state, self.due = BreakerState.OPEN, now
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        abandoned = record_abandoned
-        began = record_start
-        failed = record_failure
-        succeeded = record_success

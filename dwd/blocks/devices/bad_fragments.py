@@ -6,7 +6,6 @@ Scrubs and compactions add to the queue. `BadFragmentWorker` finds the blocks th
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
@@ -67,8 +66,3 @@ class BadFragments:
 
     def __len__(self) -> int:
         return len(self._waiting)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        done = remove
-        first = peek
-        keep = enqueue

@@ -25,7 +25,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import structlog
 
@@ -418,7 +418,3 @@ class Device:
         if self._lock is not None:
             self._lock.close()
             self._lock = None
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        sparse_below = get_compaction_threshold
-        unreadable = record_read_error

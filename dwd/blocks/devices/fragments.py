@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Protocol, TypeAlias, cast, runtime_checkable
+from typing import Protocol, TypeAlias, cast, runtime_checkable
 
 from dwd.base.errors import DwError, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
@@ -67,9 +67,6 @@ class PutFragment:
     @property
     def is_repair(self) -> bool:
         return self.purpose is not Purpose.CLIENT
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        repair = is_repair
 
 
 @frozen

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt, NotFound
 from dwd.base.ids import BlockId
@@ -36,8 +35,3 @@ async def verify_fragment(held: HeldFragment, get: Get) -> HeldFragment:
     except (Corrupt, NotFound):
         return replace(held, sound=False)
     return replace(held, sound=True)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    held_in = list_held_fragments
-    verified = verify_fragment

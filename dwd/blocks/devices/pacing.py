@@ -20,7 +20,6 @@ import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
@@ -172,9 +171,6 @@ class DevicePacer:
             self._lag_sampled_at[signal] = now
             signal.record(self._pacing.lag())
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        client_waited = record_client_latency
-
 
 class Pacing:
     """Holds the repair throttles of a node's devices.
@@ -202,6 +198,3 @@ class Pacing:
         if pacer is None:
             pacer = self._pacers[device] = DevicePacer(self._clock, self, lambda: self.get_floors().get(device, 0.0))
         return pacer
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        of = get_pacer

@@ -17,7 +17,7 @@ from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from itertools import islice
 from math import inf
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from dwd.base.blocks import UNKNOWN_OWNER, Owner
 from dwd.base.clock import Clock
@@ -123,9 +123,6 @@ class Purge:
         if self.orphans.done:
             self._search = VolumeSearch(self.volumes, self._buckets, position.segment)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        left = volumes_left
-
 
 class Purges:
     """The purges of this node's devices. The callback `on_order` is called whenever a new purge is requested."""
@@ -165,10 +162,6 @@ class Purges:
         if any(search.volumes is not volumes for search in orders.values()):
             orders.clear()
         return orders
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        due = find_pending
-        order = start_or_poll
 
 
 class PurgeRouter:
@@ -265,7 +258,3 @@ class OrphanSearch:
         self._suspects += remaining
         self.found = any(now - since >= SETTLE_SECONDS for _, _, since in remaining)
         return self.found or len(remaining) < len(batch)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    owned_page = list_with_owners

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
@@ -150,7 +149,3 @@ class ScrubWorker:
         credit = min(credit + rate * (now - updated_at), rate * CREDIT_SECONDS_MAX)
         self._credit[scrub.device.id] = credit, now
         return credit
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    choose_quiet_seconds = compute_idle_sleep_seconds

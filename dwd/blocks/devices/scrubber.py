@@ -23,7 +23,6 @@ from bisect import bisect_left
 from dataclasses import replace
 from functools import partial
 from itertools import accumulate
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, StorageFailed
@@ -162,9 +161,6 @@ class DeviceScrub:
             return ScrubState(current=Pass(**raw["current"]), last=Pass(**raw["last"]))
         except (DwError, ValueError, KeyError, TypeError):
             return ScrubState()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        release = detach_job
 
 
 def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager, nullcontext
-from typing import TYPE_CHECKING
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
@@ -323,9 +322,6 @@ class LocalFragments:
                 yield
         except TimeoutError as error:
             raise DeadlineExceeded("blocks.deadline", "the device did not respond in time") from error
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        piece = reserve_memory
 
 
 def _make_not_here_error(device: DeviceId) -> Unavailable:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -64,6 +63,3 @@ class Space:
                 f"device {hex_id(self._device)} is full: only reserved space is left",
                 available_bytes=self.available,
             )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        seen = record_measurement

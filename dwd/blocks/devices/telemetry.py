@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.space import Space
@@ -61,7 +60,3 @@ def watch_space(spaces: Callable[[], Mapping[DeviceId, Space]]) -> Callable[[], 
     watches.callback(_USED.watch(make_reader(lambda space: space.total - space.available)))
     watches.callback(_AVAILABLE.watch(make_reader(lambda space: max(0, space.available + space.trash - space.reserve))))
     return watches.close
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    transferred = record_transfer

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -219,7 +218,3 @@ class SweptVolumes:
 
 def list_open_volumes(local: LocalFragments) -> list[Volumes]:
     return [device.volumes for device in local.devices() if device.state is DeviceState.OPEN]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    open_volumes = list_open_volumes

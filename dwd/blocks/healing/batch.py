@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId
@@ -43,7 +42,3 @@ async def update_rows(
     for start in range(applied_count, len(updates), SINGLES_AT_ONCE):
         errors += await run_all([update_row(update) for update in updates[start : start + SINGLES_AT_ONCE]])
     return errors
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import T as T  # noqa: PLC0414

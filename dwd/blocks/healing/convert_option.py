@@ -7,8 +7,6 @@ blocks therefore turns the setting off.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.conversion import is_auto
@@ -48,7 +46,3 @@ async def _write_setting(meta: MetaClient, job: RunningJob, value: str) -> None:
         ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)
     ):
         await job.control(command)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    describe = list_warnings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
@@ -195,11 +195,6 @@ class WalkCounts:
                 self.outgoing.setdefault(source, Amount()).add(sign, sign * size)
             self.incoming.setdefault(home, Amount()).add(sign, sign * size)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        degrade = mark_degraded
-        healed = record_repair
-        survive = record_tolerance
-
 
 def _raise_amounts(amounts: dict[K, Amount], others: Mapping[K, Amount]) -> None:
     for key, other in others.items():
@@ -212,7 +207,3 @@ def sum_walk_counts(countings: Iterable[WalkCounts]) -> WalkCounts:
     for counts in countings:
         total.add(counts)
     return total
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    summed = sum_walk_counts

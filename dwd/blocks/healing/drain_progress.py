@@ -11,7 +11,7 @@ almost free as the drain finishes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
@@ -152,8 +152,3 @@ def encode_device_slots(layout: Layout, devices: Iterable[DeviceId]) -> tuple[by
     ]
     ranks = max(map(len, partition_slots))
     return tuple(bytes(row[rank] if rank < len(row) else NOWHERE for row in partition_slots) for rank in range(ranks))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    remaining_on = count_remaining_blocks
-    slots_of = encode_device_slots

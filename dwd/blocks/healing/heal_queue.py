@@ -11,7 +11,6 @@ import asyncio
 import heapq
 from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
 from dwd.base import backoff
 from dwd.base.clock import Clock
@@ -286,14 +285,3 @@ class HealQueue:
             del subqueues[key]
         if not subqueues:
             del self._subqueues[item.rank]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        done = mark_done
-        due = requeue_due
-        exposed_wait = has_exposed_blocks
-        keep = retain_groups
-        park = defer
-        unpark = retry_deferred
-        offer = try_enqueue
-        count_at_least = count_with_min_urgency
-        watch_next_offer = watch_next_enqueue

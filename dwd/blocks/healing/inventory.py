@@ -13,7 +13,6 @@ from collections import Counter
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -127,7 +126,3 @@ class Inventory:
             if not scheme.parity and self.profiles.promises_redundancy(holding.bucket):
                 inventory.unconverted_buckets.add(holding.bucket)
         return inventory
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        keep = retain_groups
-        exempt = save_exemptions

@@ -28,7 +28,7 @@ block ids look too recent, and the shard could commit a block whose fragments we
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 import structlog
 
@@ -308,7 +308,3 @@ class OrphanWorker:
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + OWNER_SECONDS
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import NOTED_MAX as NOTED_MAX  # noqa: PLC0414

@@ -15,7 +15,6 @@ import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -214,7 +213,3 @@ def mark_fragments_missing(row: StoredBlock, gone: Collection[int]) -> StoredBlo
         missing=tuple(sorted({*row.missing, *gone})),
         handoffs=tuple(handoff for handoff in row.handoffs if handoff.index not in gone),
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    without = mark_fragments_missing

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.former_keywords import accepts_keywords
@@ -75,9 +74,6 @@ class PresencePasses:
     def _list_devices_up_since(self, since_ms: float) -> dict[DeviceId, int]:
         up = (view for view in self._topology.devices().values() if view.health is DeviceHealth.UP)
         return {view.device: view.changed_ms for view in up if view.changed_ms <= since_ms}
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        keep = retain_groups
 
 
 def _get_cursor_prefix(walk: Walk) -> bytes:

@@ -18,7 +18,6 @@ import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING
 
 from dwd.base import gates
 from dwd.base.blocks import StoredBlock, compute_scanned_share
@@ -446,7 +445,3 @@ def _unreadable_error(walk: Walk) -> Corrupt:
         f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {ids}",
         hint="bring the devices back online, or check `dwctl heal damaged`; then start the job again",
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    requested_policy = parse_policy_arguments

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Set
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base import backoff
 from dwd.base.blocks import StoredBlock
@@ -156,6 +155,3 @@ class RebuildCheck:
         if self.absent.isdisjoint(places):
             return False
         return sum(device in self.usable for device in places) < parse_scheme(profile).data
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        passes = can_rebuild_all

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
@@ -56,10 +56,6 @@ class BlockState:
         """How many more fragments may be lost. It is negative if the block is unreadable."""
         sound = sum(state is FragmentState.SOUND for _, state in self.fragments)
         return sound - parse_scheme(self.stored.profile).data
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        redundant = is_fully_redundant
-        losses_left = spare_fragments
 
 
 class Recount:
@@ -113,9 +109,6 @@ class Recount:
         up = [device for device in asked if device in views and views[device].health is DeviceHealth.UP]
         answers = await fan_out(up, query, at_once=ASKS_AT_ONCE)
         return {device: answers.get(device) for device in asked}
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        recount = fetch_block_states
 
 
 def _build_block_state(

@@ -19,7 +19,7 @@ from enum import Enum
 from functools import lru_cache
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import apsw
 
@@ -189,10 +189,6 @@ class RepairLog:
                     yield
             except apsw.Error as error:
                 raise _translate_error(error, "the repair log") from error
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        note = record
-        waiting = buffered_count
 
 
 def _translate_error(error: apsw.Error, what: str) -> DwError:

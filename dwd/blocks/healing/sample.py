@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -184,9 +183,6 @@ class SampleWorker:
         _SAMPLED.add(1, outcome="bad" if sample.bad else "sound")
         return not sample.bad
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        prove = verify_block
-
 
 def find_mismatched_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
     """Returns the indexes of the fragments in `sound` that do not match the block whose checksum is `crc`.
@@ -208,7 +204,3 @@ def find_mismatched_fragments(scheme: Profile, sound: dict[int, Buffer], length:
             expected = encode(scheme, block)
             return [index for index, content in sound.items() if bytes(content) != bytes(expected[index])]
     return None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    odd_fragments = find_mismatched_fragments

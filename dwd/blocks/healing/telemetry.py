@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.blocks.healing.core.needs import Urgency
@@ -70,7 +69,3 @@ def register_healing_gauges(
     watches.callback(_PROGRESS.watch(measure_progress))
     watches.callback(_PARKED.watch(parked))
     return watches.close
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    watch_healing = register_healing_gauges

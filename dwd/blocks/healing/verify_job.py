@@ -10,7 +10,6 @@ import dataclasses
 import json
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
@@ -76,9 +75,6 @@ class VerifyProgress:
             blocks_unreadable=self.blocks_unreadable + (state.spare_fragments < 0 and not has_unreachable),
             blocks_unknown=self.blocks_unknown + has_unreachable,
         )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        facts = to_result_json
 
 
 class VerifyKind:

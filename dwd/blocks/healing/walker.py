@@ -21,7 +21,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -566,16 +565,6 @@ class Walker:
             _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        counting = sum_counts
-        dropped = schedule_refill
-        healed = record_repair
-        survival = get_failure_tolerance
-        tally = get_health_counts
-        uncounted = list_uncounted_shards
-        verdict = assess
-        walking = get_scan_progress
-
 
 def _rank_refill(walk: Walk) -> tuple[int, bytes]:
     return -1 if walk.urgency is None else walk.urgency, walk.after
@@ -584,8 +573,3 @@ def _rank_refill(walk: Walk) -> tuple[int, bytes]:
 def _is_settled(count: Walk, world: ClusterState) -> bool:
     """Returns whether the count judged every row by `world`, and the cluster has been in that state ever since."""
     return count.world == world and not count.is_mixed and count.always_down == world.down
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import LAST_PLACEMENT as LAST_PLACEMENT  # noqa: PLC0414
-    from dwd.blocks.moved_names import UNREADABLE as UNREADABLE  # noqa: PLC0414

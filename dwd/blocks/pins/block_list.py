@@ -13,7 +13,6 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
@@ -134,6 +133,3 @@ class BlockList:
     async def _fetch_page(self, position: int) -> BlocksAnswer:
         query = replace(self._query, offset=position, length=self.end - position)
         return await self._meta.read(query, deadline=self._clock.monotonic() + PAGE_SECONDS)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        is_in = may_be_in_shard

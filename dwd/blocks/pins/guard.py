@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -92,7 +91,3 @@ class PinGuard:
                 self._full_devices = set((await self._ask(PinQuery(checks_space=True))).full_devices)
             self._space_due = self._clock.monotonic() + SPACE_SECONDS
         return self._full_devices
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        find_kept = find_blocks_to_keep
-        may_drain = may_remove_block_lists

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import structlog
 
@@ -82,9 +82,6 @@ class Pin:
             self._disposed = set()
             _log.warning("deleting blocks that a download still reads", reason="disposal", bucket=self.bucket)
         self._disposed |= blocks
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        dispose = unpin
 
 
 class PinRegistry:
@@ -171,9 +168,6 @@ class PinRegistry:
             for blocks, load in self._loads.items()
             if not load.done() and any(map(blocks.may_be_in_shard, shards))
         ]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        answer = report_pins
 
 
 def _build_busy_error(reason: str) -> Busy:

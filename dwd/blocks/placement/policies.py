@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER, Stored
@@ -98,7 +97,3 @@ def device_domains(devices: Collection[Located]) -> Domains:
 def _get_class_setting(storage_class: str, stored: Stored) -> str:
     setting = CLASS_PLACES.get(storage_class)
     return (setting and setting.effective_value(stored)) or ""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    choice_on = choose_for_layout

@@ -10,7 +10,6 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId
@@ -129,9 +128,3 @@ def count_single_copy_buckets(view: ControlView, topology: Topology) -> int:
     settings = view.topology()
     groups = group_buckets_by_policy(view).items()
     return sum(len(names) for policy, names in groups if not choose_for_layout(policy, layout, settings).profile.parity)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    single_copy_buckets = count_single_copy_buckets
-    stored_by_profile = read_bytes_by_profile
-    read_holdings = read_block_counts

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
 from enum import Enum, IntEnum
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
@@ -64,10 +64,6 @@ class DeviceView:
 
     def to_layout_device(self) -> LayoutDevice:
         return LayoutDevice(device=self.device, node=self.node, weight=self.weight, zone=self.zone, rack=self.rack)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        placed = is_placeable
-        placement = to_layout_device
 
 
 class Topology(Protocol):

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -331,7 +331,3 @@ def _translate_stream_error(moved: Callable[[], bool], _: Pending[Pieces, None, 
 
 def _decode_empty(_: memoryview) -> None:
     """Decodes a response that has no body."""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    Way = StreamSet

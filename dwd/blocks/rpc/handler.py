@@ -13,7 +13,7 @@ import struct
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 import structlog
 
@@ -131,10 +131,6 @@ class FragmentHandler:
 
     def deadline(self, left_ms: int) -> float:
         return self.clock.monotonic() + left_ms / 1000
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        fetched = build_get_response
-        answer = execute_request
 
 
 @frozen(kw_only=False)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, TypeAlias
 
 import grpc
 
@@ -43,11 +43,3 @@ class FragmentServer(FragmentHandler):
 
     async def _serve_exchange(self, _: object, context: Context) -> None:
         await self.serve(GrpcServed[Buffer](context))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.blocks.moved_names import BACKGROUND_BYTES_MAX as BACKGROUND_BYTES_MAX  # noqa: PLC0414
-    from dwd.blocks.moved_names import RECEIVED_BYTES_MAX as RECEIVED_BYTES_MAX  # noqa: PLC0414
-    from dwd.blocks.moved_names import STREAM_LIMITS as STREAM_LIMITS  # noqa: PLC0414
-    from dwd.blocks.moved_names import Request as Request  # noqa: PLC0414
-    from dwd.blocks.moved_names import Stream as Stream  # noqa: PLC0414

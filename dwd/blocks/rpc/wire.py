@@ -48,7 +48,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from dwd.base import wire
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
@@ -337,26 +337,3 @@ def decode_held_response(body: memoryview) -> tuple[HeldFragment, ...]:
         HeldFragment(key=FragmentKey(BlockId(block), index), length=length, sound=_SOUND[sound], copy=copy)
         for block, index, length, sound, copy in _HELD.iter_unpack(body)
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    copies_request = encode_delete_copies_request
-    delete_request = encode_delete_request
-    get_request = encode_get_request
-    get_response = encode_get_response
-    held_request = encode_held_request
-    held_response = encode_held_response
-    leftovers_request = encode_delete_leftovers_request
-    purge_request = encode_purge_request
-    purge_response = encode_purge_response
-    put_request = encode_put_request
-    put_response = encode_put_response
-    traced = mark_traced
-    answer_bytes = get_max_response_bytes
-    decode_copies = decode_delete_copies
-    decode_fetched = decode_get_response
-    decode_held = decode_held_request
-    device_microseconds = decode_device_microseconds
-    done_response = encode_ok_response
-    encode_copies_request = encode_delete_copies_request
-    encode_leftovers_request = encode_delete_leftovers_request

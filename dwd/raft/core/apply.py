@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex
 from dwd.raft.core.state import State
@@ -55,9 +53,3 @@ def record_applied(state: State, index: LogIndex) -> None:
     del state.handed_sizes[:done]
     state.configurations.discard_superseded(min(index, state.commit))
     state.log.evict(index, state.options.cache_bytes_max)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    applied = record_applied
-    hand_out = take_entries_to_apply
-    may_hand_out = has_entries_to_apply

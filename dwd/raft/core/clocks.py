@@ -11,7 +11,6 @@ Source: Mills, NTP (RFC 5905, 8: offset and delay of a round trip; 11.2.1: a maj
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.raft.core.quorum import majority
@@ -61,8 +60,3 @@ def _measure_from_median(own: float, clocks: Sequence[float]) -> tuple[float, fl
     low, high = ordered[(len(ordered) - 1) // 2], ordered[len(ordered) // 2]
     nearest = min(max(own, low), high)
     return own - nearest, nearest
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    Opinion = ClockSkew
-    judge = estimate_skew

@@ -7,7 +7,6 @@ reverts to the previous configuration.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId
@@ -81,13 +80,3 @@ class Configurations:
     def reset(self, index: LogIndex, configuration: Configuration) -> None:
         self._history = [(index, configuration)]
         self._activate_newest()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        candidate = find_candidate
-        note = record_appended
-        settle = discard_superseded
-        between = list_between
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    halves_of = list_voter_sets

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_from_unix_ms
@@ -287,9 +287,3 @@ def _require_member(configuration: Configuration, replica: ReplicaId) -> Member:
     if member is None:
         raise NotFound("raft.no_member", f"replica {replica:x} is not a member")
     return member
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    between = plan_next_configuration
-    changed = apply_member_changes
-    left = finalize_joint

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex
 from dwd.raft.core import mirror, relay
@@ -73,8 +72,3 @@ def _describe_relayed_peers(state: State) -> Iterator[PeerStatus]:
                 reluctant=False,
                 relayed=True,
             )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    follower_lag = compute_follower_lag
-    describe = build_status

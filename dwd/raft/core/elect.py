@@ -6,8 +6,6 @@ Priority affects only when candidates start; safety never depends on it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core import mirror, read, relay, thrift, unverified_tail
@@ -259,11 +257,3 @@ def become_leader(state: State) -> None:
     mirror.await_all(state)
     state.uncommitted_bytes += entry_bytes(noop)
     state.feed = True
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    hurry = campaign_early
-    stand = start_election
-    stagger_ticks = campaign_delay_ticks
-    reset_patience = reset_election_timer
-    tally = count_votes

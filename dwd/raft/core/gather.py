@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
@@ -144,7 +144,3 @@ def _release_held_votes(state: State, held: list[Message]) -> None:
         state.outbox.durable.append(message)
     if own_vote is not None:
         receive_vote_reply(state, own_vote)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    persisted = record_persisted

@@ -7,8 +7,6 @@ not keep it.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.ids import LogIndex
 from dwd.raft.core.quorum import Half, majority
 from dwd.raft.core.state import State
@@ -33,7 +31,3 @@ def _compute_held_index(state: State, half: Half) -> LogIndex:
     )
     losses = len(half) - majority(len(half))
     return matches[min(losses, len(matches) - 1)] if matches else LogIndex(0)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    held_index = compute_discardable_index

@@ -23,8 +23,6 @@ laptop). Prefer ReadIndex, which needs no clock.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.raft.core.quorum import compute_quorum_index
 from dwd.raft.core.state import State
 
@@ -71,9 +69,3 @@ def _lease_seconds(state: State) -> float:
 def grants_lease(state: State) -> bool:
     """Returns whether this follower's heartbeat replies grant a lease."""
     return state.options.lease_reads and state.doubt is None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    holds = is_lease_valid
-    promises = grants_lease
-    sending = record_round_sent

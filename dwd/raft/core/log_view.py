@@ -21,7 +21,6 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Stamp, Term
@@ -217,10 +216,6 @@ class LogView:
         """Returns the entries from `first` onward that are still cached."""
         return self._entries[max(0, first - self.cache_first) :]
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        last_at_or_below = find_last_at_or_below
-        may_equal = is_consistent_with_cache
-
 
 def limit_to_bytes(entries: Sequence[Entry], bytes_max: int) -> tuple[tuple[Entry, ...], int]:
     """Returns the longest prefix that fits in `bytes_max`, but at least one entry, and its size."""
@@ -234,7 +229,3 @@ def limit_to_bytes(entries: Sequence[Entry], bytes_max: int) -> tuple[tuple[Entr
             return tuple(entries[:count]), total
         total += size
     return tuple(entries), total
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    bounded = limit_to_bytes

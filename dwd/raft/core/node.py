@@ -8,7 +8,6 @@ and process each result as `Effects` describes.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
@@ -321,23 +320,3 @@ class Node:
 
     def status(self) -> NodeStatus:
         return build_status(self._state)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        commit = get_commit_index
-        compacted = report_compacted
-        fetched = supply_entries
-        hears_of_others = uses_relays
-        hurry = campaign_early
-        machine_replaced = report_machine_replaced
-        machine_replaces = can_replace_machine
-        may_rest = may_quiesce
-        may_rest_behind = may_follower_quiesce
-        persisted = report_persisted
-        snapshot_abandoned = abandon_snapshot
-        snapshot_fetched = report_snapshot_fetched
-        woken = resume_ticks
-        count_silence = record_leader_silence
-        forget_entries = evict_applied_entries
-        may_quiesce_behind = may_follower_quiesce
-        transferring = transfer_target
-        in_tree = is_relay_tree_learner

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.effects import Accepted, Fetch, ReadReady, ReadRefused, Refused, SoftState
@@ -84,6 +83,3 @@ class Outbox:
         """Caps pending writes at `last` after a truncation, so they cannot mark later indexes as durable."""
         for pending in self.writes:
             pending.last = LogIndex(min(pending.last, last))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        drop = count_dropped

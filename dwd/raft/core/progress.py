@@ -8,7 +8,6 @@ Source: Ongaro & Ousterhout 2014, figure 2 (nextIndex, matchIndex); thesis 10.2.
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex
 from dwd.raft.core.options import NodeOptions
@@ -142,14 +141,3 @@ class Progress:
         self.inflight.clear()
         self.inflight_bytes = 0
         self.stalled_rounds = 0
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        acknowledged = record_ack
-        answers = is_responsive
-        forget = reset_match
-        sent = record_sent
-        snapshot = pause_for_snapshot
-        unheard = mark_unresponsive
-        await_snapshot = pause_for_snapshot
-        probe = start_probing
-        replicate = start_pipelining

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, DwError
 from dwd.base.ids import LogIndex, Stamp, stamp_from_unix_ms
@@ -79,8 +78,3 @@ def _make_full_error(state: State) -> Busy:
         hint="try again; if this persists, check for a slow follower or disk",
         group=state.group,
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    take = append_as_leader
-    why_not_now = find_proposal_error

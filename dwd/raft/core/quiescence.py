@@ -16,7 +16,6 @@ quiescent. Their old values are invalid when the group wakes, and the host must 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core.elect import reset_election_timer
@@ -127,10 +126,3 @@ def record_leader_silence(state: State, ticks: int) -> None:
 def evict_applied_entries(state: State) -> None:
     """Frees the cached entries that are durable and applied. They are read from the log store when needed."""
     state.log.evict(state.applied, 0)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    woken = resume_ticks
-    count_silence = record_leader_silence
-    forget_entries = evict_applied_entries
-    may_quiesce_behind = may_follower_quiesce

@@ -10,7 +10,6 @@ thesis 4.3.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex, ReplicaId
 
@@ -36,8 +35,3 @@ def compute_quorum_index(halves: Iterable[Half], match: Callable[[ReplicaId], in
 def holds_majority(halves: Iterable[Half], has: Callable[[ReplicaId], bool]) -> bool:
     """Returns whether `has` is true for a majority of every voter set. An empty set has no majority."""
     return all(sum(map(has, half)) >= majority(len(half)) for half in halves)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    jointly_agreed = compute_quorum_index
-    agreed_index = compute_majority_index

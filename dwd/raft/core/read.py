@@ -22,7 +22,6 @@ Source: Ongaro's thesis, 6.4.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.ids import LogIndex, ReplicaId
@@ -325,9 +324,3 @@ def fail_forwarded_reads(state: State) -> None:
         _refuse_reads(state, (*reads.joined, *reads.waiting), error)
         reads.joined, reads.waiting = [], []
     reads.request = None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    leader_changed = fail_forwarded_reads
-    settle_round = finish_round_if_confirmed
-    widen_round = broadcast_read_round

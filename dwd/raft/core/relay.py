@@ -15,8 +15,6 @@ Invariants:
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core.messages import Report
 from dwd.raft.core.progress import Progress
@@ -118,11 +116,3 @@ def build_report(state: State) -> Report:
 def get_reported_match(state: State, replica: ReplicaId) -> LogIndex | None:
     """Returns a relayed learner's match index, or None if no recent report names it."""
     return None if state.tree is None else state.tree.get_reported_match(replica, state.options.election_ticks_min)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    arrange = update_targets
-    due_heartbeats = list_heartbeat_targets
-    report = build_report
-    reported = get_reported_match
-    roll_call = start_reports_if_due

@@ -10,7 +10,6 @@ write).
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex, ReplicaId, Term
 from dwd.raft.core import lease, relay, thrift
@@ -142,8 +141,3 @@ def _get_discardable_index(state: State) -> LogIndex:
     return (
         compute_discardable_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    feed_peers = replicate_to_peers
-    fetched = send_fetched_entries

@@ -8,8 +8,6 @@ Source: Ongaro & Ousterhout 2014, section 7 and figure 13 (InstallSnapshot).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core import apply, unverified_tail
@@ -126,12 +124,3 @@ def compact_log(state: State, meta: SnapshotMeta) -> None:
         raise InvariantViolation("the snapshot's term does not match the log", index=meta.index)
     state.log.compact(meta)
     state.configurations.discard_superseded(LogIndex(min(meta.index, state.commit)))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    compacted = compact_log
-    fetched = install_fetched
-    offer = offer_snapshot
-    replaced = adopt_replaced_machine
-    replaces = can_replace_machine
-    reported = finish_transfer

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvariantViolation, NotLeader
@@ -263,12 +262,6 @@ class State:
     def hard_state(self) -> HardState:
         return HardState(term=self.term, vote=self.vote, commit=self.commit)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        feeds_up_to = last_sendable_index
-        not_leader = make_not_leader_error
-        speaks_for = relayed_leader
-        in_tree = is_relay_tree_learner
-
 
 def restore_state(
     *,
@@ -322,8 +315,3 @@ def restore_state(
     state.outbox.hard_state_changed = lost_term
     state.outbox.written_commit = hard_state.commit
     return state
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    start = restore_state
-    TailDoubt = UnverifiedTail

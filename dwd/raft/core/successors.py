@@ -8,7 +8,6 @@ voter of higher priority.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from dwd.raft.core.progress import Progress
 from dwd.raft.core.state import State
@@ -45,8 +44,3 @@ def iter_successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[
 def pick_best_successor(found: Iterator[tuple[Member, Progress]]) -> Member | None:
     """Returns the member that can take over soonest: the one with the longest log, then the highest priority."""
     return max(found, key=lambda pair: (pair[1].match, pair[0].priority, pair[0].replica), default=(None, None))[0]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    furthest = pick_best_successor
-    successors = iter_successors

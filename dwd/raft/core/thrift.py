@@ -16,7 +16,6 @@ Source: the "thrifty" mode of Moraru, Andersen and Kaminsky, "There Is More Cons
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import ReplicaId
 from dwd.raft.core.progress import Progress
@@ -103,11 +102,3 @@ def choose_read_voters(state: State) -> list[ReplicaId]:
                 return list(state.progress)
             chosen.append(spare.pop(0))
     return chosen
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    committed = mark_delayed_voters
-    confirm = forms_quorum
-    may_wait = may_delay_append
-    race = stop_delaying
-    whom_to_ask = choose_read_voters

@@ -12,8 +12,6 @@ the leader's read lease seems valid. A leader that has sent TimeoutNow therefore
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import Conflict, NotFound, SafetyRefused
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import elect, thrift
@@ -132,8 +130,3 @@ def transfer_by_priority(state: State) -> None:
     ]
     if better:
         begin(state, max(better, key=lambda member: (member.priority, -member.replica)).replica)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    hand_over = transfer_by_priority
-    advance = send_timeout_now_if_ready

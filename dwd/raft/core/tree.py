@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import LogIndex, ReplicaId
 from dwd.raft.core.messages import Report
@@ -85,12 +84,6 @@ class Tree:
         now = self.ticks
         return [replica for replica, peer in self.distant.items() if now - peer.named > patience * (peer.level - 1)]
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        heard = get_reported_match
-        shape = rebuild
-        take = record_report
-        orphans = list_unreported_learners
-
 
 def list_descendants_by_level(
     learners: Sequence[ReplicaId], root: ReplicaId, fan_out: int
@@ -104,7 +97,3 @@ def list_descendants_by_level(
         last = (last + 2) * fan_out - 1
         levels.append(learners[first : last + 1])
     return levels
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    levels_below = list_descendants_by_level

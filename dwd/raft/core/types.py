@@ -8,7 +8,7 @@ Source: Ongaro & Ousterhout 2014, figure 2; Ongaro's thesis, chapter 4 (configur
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, NewType
+from typing import NewType
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Stamp, Term
@@ -91,9 +91,6 @@ class Configuration:
         """Returns the node's member, preferring one that is not leaving."""
         members = [m for m in self.members if m.node == node]
         return next((m for m in members if m.replica not in self.leaving), members[0] if members else None)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        on_node = find_on_node
 
 
 class ChangeKind(IntEnum):

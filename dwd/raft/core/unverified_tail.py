@@ -31,8 +31,6 @@ Hazard: the host must remember the unverified tail across restarts, until it see
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.ids import LogIndex
 from dwd.raft.core.messages import AppendReply, ReadReply, ReadRequest
 from dwd.raft.core.state import State
@@ -108,10 +106,3 @@ def receive_tail_confirmation(state: State, reply: ReadReply) -> bool:
     if not reply.refused or reply.index == 0:
         doubt.request = None
     return True
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    settle = mark_verified
-    term_changed = reset_confirmation
-    ask_leader = request_tail_confirmation
-    receive_answer = receive_tail_confirmation

@@ -22,8 +22,6 @@ SOSP 1991 (witnesses keep a log while a copy is down).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.ids import ReplicaId
 from dwd.raft.core import transfer
 from dwd.raft.core.state import State
@@ -62,8 +60,3 @@ def hand_over(state: State) -> None:
     successor = pick_best_successor(ready)
     if successor is not None:
         transfer.begin(state, successor.replica)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    refused = record_rejected_candidate
-    stands_in = is_interim_leader

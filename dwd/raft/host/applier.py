@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import structlog
 
@@ -247,12 +247,3 @@ class Applier:
     def _on_retry_due(self) -> None:
         self._pausing = False
         self._start_batch()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        closed = wait_closed
-        go_on = resume
-        hurry = apply_now
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    from dwd.raft.moved_names import Evictable as Evictable  # noqa: PLC0414

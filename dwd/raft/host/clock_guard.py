@@ -18,7 +18,6 @@ correct this.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -199,10 +198,3 @@ class ClockGuard:
                 _log.warning("this node's clock jumped", seconds=(ahead - self._trusted_offset_ms) / 1000)
                 self._on_jump()
         return ahead
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        bars = forbids_leading
-        heard = record_sample
-        judge = evaluate_skew
-        on_suspicion = set_jump_callback
-        wants = should_poll

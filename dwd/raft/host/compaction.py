@@ -15,7 +15,6 @@ quorum, and the shared log also grows by the writes of groups that other nodes l
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -226,10 +225,6 @@ class Compaction:
             last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it
             index = max(index, min(durable, last_pinned(replica.group)))
         return LogIndex(max(first, index))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        due = is_due
-        on_demand = compact_now
 
 
 def _cap_for_witness(replica: Replica, durable: LogIndex) -> LogIndex:

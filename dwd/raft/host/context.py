@@ -6,7 +6,7 @@ It also defines the rate-limited log of rejected messages, which is one of those
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 import structlog
 
@@ -54,9 +54,6 @@ class RejectionLog:
         _log.warning(
             "messages rejected", reason=reason, count=unlogged, group=group, source=source, from_node=hex_id(node)
         )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        note = record_rejection
 
 
 class Spawn(Protocol):

@@ -19,7 +19,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import google_crc32c
 
@@ -73,9 +72,6 @@ class Copy:
     @property
     def hashes_path(self) -> Path:
         return _get_hashes_path(self.path)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        hashes = hashes_path
 
 
 @dataclass(slots=True, kw_only=True)
@@ -291,11 +287,6 @@ class Copies:
     def _remove(self, copies: Sequence[Copy]) -> list[Path]:
         """Forgets the copies and returns their files. Deleting a large file takes too long for the event loop."""
         return [self._copies.pop(copy.token).path for copy in copies]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        oldest = find_oldest_index
-        sending = get_progress
-        sweep = delete_idle_copies
 
 
 def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import deque
 from statistics import median
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
@@ -98,8 +97,3 @@ class DiskLatency:
             return True
         below_peers = not peers or own < max(PEERS_FLOOR_SECONDS, PEERS_FACTOR * median(peers)) / 2
         return own < self._limit / 2 and below_peers
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        heard = record_peer_latency
-        judge = update_status
-        note = record_write

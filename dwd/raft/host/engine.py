@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -352,16 +352,6 @@ class Engine:
             else:
                 _log.info("operation failed on a removed replica", group=group, error=repr(error))
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        nap = handle_hibernation
-        stand_back = avoid_leadership
-        stir = mark_ready
-        unreachable = report_unreachable
-
 
 def make_stopped_error(group: GroupId) -> Unavailable:
     return Unavailable("raft.replica_stopped", "this node stopped serving the group", group=group)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    stopped = make_stopped_error

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, OutcomeUnknown, SafetyRefused
 from dwd.base.ids import GroupId, NodeId, ReplicaId
@@ -124,9 +123,6 @@ class Handover:
             if not future.done():
                 future.set_exception(error)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        leads = report_new_leader
-
 
 def _require_replica_on(status: NodeStatus, node: NodeId) -> ReplicaId:
     member = status.configuration.find_on_node(node)
@@ -187,6 +183,3 @@ class JointWaits:
     def close(self) -> None:
         """Fails all waiters with OutcomeUnknown, since the change may complete without this replica."""
         self.fail_overdue(float("inf"))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        overdue = fail_overdue

@@ -32,7 +32,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -346,17 +345,6 @@ class Hibernation:
     def _select_members(self, replica: Replica, where: Callable[[NodeId], bool]) -> frozenset[ReplicaId]:
         members = _get_configuration(replica).members
         return frozenset(m.replica for m in members if m.node != self._node and where(m.node))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        answered = receive_reply
-        asked = receive_request
-        beat = receive_beat
-        gone = forget_replica
-        heard = record_contact
-        hears_all_within = are_peers_in_sync
-        rests = is_hibernating
-        unreachable = report_unreachable
-        count_silence = mark_nodes_silent
 
 
 def _get_configuration(replica: Replica) -> Configuration:

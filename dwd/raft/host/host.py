@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import structlog
 
@@ -418,8 +418,3 @@ class Host(HostView):
         if not self._fatal:
             self._fatal = True
             self._on_fatal(error)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        depart = drain_leaderships
-        stand_back = avoid_leadership
-        note_poor_links = report_poor_links

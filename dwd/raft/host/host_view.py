@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NoSpace
@@ -196,9 +195,3 @@ class HostView:
 
     def _leadership(self, group: GroupId) -> Leadership:
         return self._leaderships.setdefault(group, Leadership(self._node))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        out_of_space = get_space_blockage
-        watched = register_gauges
-        note_full = report_disk_full
-        silent_seconds = seconds_without_leader

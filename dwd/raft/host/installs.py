@@ -13,7 +13,6 @@ import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -117,8 +116,3 @@ class Installs:
                 await asyncio.sleep(INSTALL_RETRY_SECONDS)
             else:
                 return
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        holds = defer_if_installing
-        offering = provide_file
-        under_way = is_running

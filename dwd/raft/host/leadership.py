@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, Term
@@ -58,6 +57,3 @@ class Leadership:
         for callback in tuple(self._callbacks):
             callback(node, term, node == self._self)
         return True
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        changed = set_leader

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -335,10 +334,6 @@ class Lifecycle:
 
     def _get_lock(self, group: GroupId) -> asyncio.Lock:
         return self._locks.setdefault(group, asyncio.Lock())
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        found = bootstrap_with_state
-        give_up = abandon_replica
 
 
 def _build_log_after_reset(write: LogWrite) -> RecoveredLog:

@@ -7,7 +7,7 @@ Each state machine closes its files on its own work queue, and reopens them at i
 from __future__ import annotations
 
 from collections import OrderedDict
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 
 class Evictable(Protocol):
@@ -34,11 +34,3 @@ class OpenMachines:
 
     def mark_closed(self, machine: Evictable) -> None:
         self._open.pop(id(machine), None)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        closed = mark_closed
-        used = mark_used
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    Restful = Evictable

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Coroutine
 from enum import Enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -194,8 +194,3 @@ class Persister:
         self._pending.extendleft(reversed(self._in_flight))
         self._in_flight.clear()
         self._refused = False
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        admits = try_admit
-        written = get_write_times
-        forget = discard_writes

@@ -19,7 +19,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, DeadlineExceeded, DwError, NoSpace, OutcomeUnknown, Unavailable
 from dwd.base.ids import GroupId, LogIndex, Term
@@ -200,16 +199,6 @@ class Proposals:
         self._waiting.clear()
         self._waiting_bytes = 0
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        accepted = record_accepted
-        committed = record_commit
-        hand_over = take_batch
-        lost_leadership = fail_appended
-        overdue = fail_overdue
-        refused = fail_refused
-        round_due = is_round_due
-        waiting = has_waiting
-
 
 def _count_bytes(body: ProposalBody) -> int:
     return len(body) if isinstance(body, bytes) else 0
@@ -225,7 +214,3 @@ def _make_overwritten_error(group: GroupId) -> Unavailable:
         "the command was overwritten by an entry from another leader; nothing was changed",
         group=group,
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    Wish = ProposalBody

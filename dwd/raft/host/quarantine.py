@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import structlog
 
@@ -69,6 +69,3 @@ class Quarantines:
             if not replica.closed and not isinstance(error, NoSpace):
                 self._engine.fail(replica.group, error)
             raise
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        examine = run_on_machine

@@ -27,7 +27,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from math import inf
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.raft.host.hibernation import Hibernation
@@ -193,7 +192,3 @@ class QuietMode:
         for replica in self._replicas.values():
             if not replica.dormant and replica.leadership.node in late:
                 replica.core.record_leader_silence(ticks)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        inspect = resume_if_needed
-        is_pulse_due = check_pulse_or_resume

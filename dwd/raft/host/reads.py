@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import heapq
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.base.ids import GroupId, LogIndex
@@ -136,10 +135,3 @@ class Reads:
         self._count -= len(reads)
         for read in reads:
             read.fail(error)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        await_applying = is_awaiting_apply
-        overdue = fail_overdue
-        ready = record_read_indexes
-        refused = fail_refused
-        waiting = has_waiting

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt
 from dwd.base.ids import LogIndex
@@ -83,7 +82,3 @@ def _term_at(log: RecoveredLog, index: LogIndex) -> int:
     if index == log.compacted.index:
         return log.compacted.term
     return log.entries[index - log.compacted.index - 1].term
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    configurations = list_configurations

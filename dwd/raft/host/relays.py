@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import NodeId
 from dwd.raft.core.messages import Heartbeat, HeartbeatReply
@@ -47,9 +46,3 @@ def list_comparison_nodes(replica: Replica) -> list[NodeId]:
     members = configuration.members
     after = bisect_right(members, replica.id, key=lambda member: member.replica)
     return [members[(after + step) % len(members)].node for step in range(min(NEIGHBOURS, len(members)))]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    vouched_for = iter_reported_nodes
-    reference_nodes = list_comparison_nodes
-    fellows = list_comparison_nodes

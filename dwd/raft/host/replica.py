@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -431,18 +430,6 @@ class Replica:
         members = {member.replica for member in configuration.members}
         self.absent = {replica: reason for replica, reason in self.absent.items() if replica in members}
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        compacted = record_compaction
-        configurations_from = get_compacted_index
-        heed_clock = update_leader_eligibility
-        hindered_since = get_write_blockage
-        hindrance = get_write_error
-        node_unreachable = report_unreachable
-        pump = process_pending
-        snapshot_sent = report_snapshot_sent
-        used = mark_used
-        waits = has_pending_work
-
 
 def _is_backlog(parcel: Parcel) -> bool:
     """Returns whether the message carries only entries that were committed without this replica."""
@@ -453,7 +440,3 @@ def make_quarantined_error(group: GroupId) -> Unavailable:
     return Unavailable(
         "raft.quarantined", "this node's replica of the group is quarantined; use another node", group=group
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    quarantined = make_quarantined_error

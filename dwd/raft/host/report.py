@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
@@ -144,8 +143,3 @@ def _describe_broken(group: GroupId, broken: Broken) -> GroupStatus:
         tail_doubt=last is not None and last.tail_doubt,
         failed=broken.error,
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    known_members = list_members_to_report
-    describe = build_group_status

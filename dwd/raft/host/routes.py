@@ -6,7 +6,6 @@ The nodes are learned from the group's configuration and from the senders of inc
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import GroupId, NodeId, ReplicaId
 from dwd.raft.core.messages import Message
@@ -51,8 +50,3 @@ class Routes:
         if not isinstance(parcel, Absent):
             absent = Absent(source=parcel.target, target=parcel.source, reason=Absence.UNKNOWN)
             self._transport.send(node, self._group, [absent])
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        follow = add_members
-        heard = record_route
-        refuse = reply_absent

@@ -9,7 +9,6 @@ To detect a slow disk, nodes send each other their write latencies once a second
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -126,7 +125,3 @@ class SlowDisk:
         else:
             HANDED_OVER.add(1, reason=reason)
             _log.warning("leadership transferred", group=group, reason=reason)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        look = check_latency
-        note_poor_links = report_poor_links

@@ -23,7 +23,7 @@ from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import google_crc32c
 import structlog
@@ -398,10 +398,6 @@ class Transfers:
             lane = self._disk[group] = self._lanes.lane(f"incoming-{group}")
         return lane
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        keep_remains = adopt_partial_downloads
-        sweep = delete_expired_downloads
-
 
 def _is_wanted(transfer: _Transfer) -> bool:
     return not transfer.replica.closed and transfer.replica.needs_snapshot(transfer.offer)
@@ -429,7 +425,3 @@ def clean_snapshot_directory(directory: Path) -> None:
     for path in directory.iterdir():
         if not path.name.startswith(INCOMING):
             path.unlink(missing_ok=True)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    empty = clean_snapshot_directory

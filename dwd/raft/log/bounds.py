@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
@@ -95,9 +95,6 @@ class GroupBounds:
             doubt=self.doubt,
             witness=self.witness,
         )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        opening = to_opening_record
 
 
 class LogSegments:

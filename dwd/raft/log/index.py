@@ -5,7 +5,6 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
@@ -109,7 +108,3 @@ class GroupIndex:
             self.bytes -= sum(self._lengths[count:])
             for column in (self._segments, self._offsets, self._lengths):
                 del column[count:]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        last_in = find_last_index_in
-        runs = locate_entries

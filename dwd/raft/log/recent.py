@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import GroupId
 from dwd.raft.core.types import Entry
@@ -64,8 +63,3 @@ class RecentEntries:
             return []
         start = first - cached[0].index
         return [cached[offset] for offset in range(start, min(len(cached), last + 1 - cached[0].index))]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        durable = mark_durable
-        first = first_cached_index
-        forget = evict_group

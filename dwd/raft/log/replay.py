@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections import deque
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import GroupId, ReplicaId
@@ -252,9 +251,6 @@ class Replay:
             # group that lost a frame, because its entries must not be joined across the gap.
             if header.group not in affected:
                 self._replay_frame(header, payload)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        distrust = mark_tails_unverified
 
 
 def bounds_of(opening: GroupOpening) -> GroupBounds:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import stamp_ms
 from dwd.base.units import MIB
@@ -101,9 +100,3 @@ class LogSpace:
                 break
             total, last = total - self._sizes[segment], segment
         return last
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        fit = fit_to_free_space
-        note_entry = record_entry_time
-        note_recovered = record_recovered_ages
-        note_written = record_written

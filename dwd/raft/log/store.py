@@ -13,7 +13,7 @@ import asyncio
 import struct
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -357,9 +357,6 @@ class RaftLog:
                 entries.append(entry)
                 content = content[size:]
         return entries
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        fit = fit_to_free_space
 
 
 async def _await_all(futures: Sequence[asyncio.Future[Sequence[Position]]]) -> None:

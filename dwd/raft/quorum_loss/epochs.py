@@ -22,7 +22,7 @@ import json
 from collections.abc import Awaitable, Callable
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import structlog
 
@@ -204,13 +204,6 @@ class Epochs:
             own = epoch_name(self._record.epoch)
             _log.warning(message, peer=hex_id(peer), its_epoch=epoch_name(epoch), epoch=own)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        done = last_executed_order
-        judge = check_peer_epoch
-        serve = set_callbacks
-        prepare = store_order
-        order = pending_order
-
 
 def epoch_name(epoch: int) -> str:
     """Formats an epoch as its recovery count and its random part in hex."""
@@ -274,8 +267,3 @@ def _load(files: Files, path: Path) -> Record:
         return Record(epoch=int(document["epoch"]), fenced_by=int(document["fenced_by"]), **orders)
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("raft.recovery_record", f"{path} cannot be read", hint="restore it from a copy") from error
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    fenced = make_fenced_error
-    Verdict = EpochAction

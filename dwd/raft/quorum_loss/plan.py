@@ -20,7 +20,7 @@ import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
@@ -307,9 +307,6 @@ class RecoveryOrder:
         """Returns whether the group goes on from a replica that existed when the plan was made."""
         return group in self.plan.alive or self.find_installation(group) is not None
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        on = get_installations
-
 
 def next_epoch(present: int, chance: int) -> int:
     """Returns the recovery epoch after `present`.
@@ -386,9 +383,3 @@ def _decode_group_plan(document: Any) -> GroupPlan:
             "survivors": tuple(Survivor(**survivor) for survivor in document["survivors"]),
         }
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    heard_of = find_still_running
-    Order = RecoveryOrder
-    Seat = GroupMember

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Busy, Conflict, NotFound
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
@@ -87,8 +86,3 @@ async def _make_durable(machine: StateMachine, lane: Lane, position: SnapshotMet
 
 def make_sole_voter(node: NodeId, replica: ReplicaId) -> Member:
     return Member(node=node, replica=replica, role=MemberRole.VOTER)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    only_voter = make_sole_voter
-    settle = apply_sole_voter_state

@@ -150,9 +150,6 @@ class RaftService:
             async for item in items:
                 yield encode.snapshot_item(item)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        handler = require_handler
-
 
 class _Admin(wire.RaftAdminServicer):
     def __init__(self, service: RaftService) -> None:

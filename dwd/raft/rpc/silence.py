@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import NodeId
 from dwd.runtime.pulse import Pulse
@@ -85,9 +84,6 @@ class SilenceDetector:
             self._changed(node)
         self.heard.clear()
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        look = poll
-
 
 class Gaps:
     """Lets a busy node ask its peers for fewer and larger frames.
@@ -145,7 +141,3 @@ class Gaps:
             await asyncio.sleep(0)
         gap_ms = max(int((loop.time() - began) * 1000), self.own_ms // 2)
         self.own_ms = min(gap_ms, GAP_MS_MAX) if gap_ms >= GAP_MS_MIN else 0
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        look = update_overload
-        seconds_for = get_pause_seconds

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import grpc
 import structlog
@@ -266,6 +266,3 @@ class PeerStream:
             DROPPED.add(dropped, queue=self._name)
         self._channels.suspect(self._node)
         self._on_broken(self._node)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        announce = announce_epoch

@@ -12,7 +12,6 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt, DwError, NoSpace, StorageFailed
 from dwd.raft.snapshots.pages import RANGE_BYTES, Extent, file_digest, hash_extent
@@ -103,6 +102,3 @@ class IncomingFile:
 
     def _read_size(self) -> int:
         return self.path.stat().st_size if portable.exists(self.path) else 0
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        hashes = hash_range

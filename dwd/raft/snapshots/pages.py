@@ -14,7 +14,6 @@ import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation, StorageFailed
 from dwd.base.frozen import frozen
@@ -165,8 +164,3 @@ def _translate_errors(path: Path) -> Iterator[None]:
 def _finish_digest(digest: hashlib._Hash, size: int) -> bytes:
     digest.update(size.to_bytes(8, "big"))
     return digest.digest()
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    differing = find_differing_extents
-    grouped = group_into_chunks

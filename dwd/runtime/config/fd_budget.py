@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.frozen import frozen
 
 
@@ -28,6 +26,3 @@ class FdBudget:
     def is_too_low(self) -> bool:
         """Whether the limit is below what the settings need."""
         return self.limit < self.needed
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        short = is_too_low

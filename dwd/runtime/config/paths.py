@@ -48,7 +48,6 @@ data_dir/      node.json           the cluster and node that own this data, and 
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 
@@ -195,10 +194,3 @@ class Paths:
     @property
     def snapshots(self) -> Path:
         return self.data / "snapshots"
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        joining = pending_join_file
-        owner = data_marker
-        recovered = identity_recovery_file
-        removed = removal_marker
-        images = working_copies_dir

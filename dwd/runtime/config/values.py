@@ -7,7 +7,7 @@ import re
 import socket
 from collections.abc import Callable
 from enum import Enum
-from typing import TYPE_CHECKING, Annotated, Any, Self, get_args
+from typing import Annotated, Any, Self, get_args
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, GetCoreSchemaHandler, ValidationInfo
 from pydantic_core import CoreSchema, PydanticCustomError, core_schema
@@ -182,7 +182,3 @@ def _parse_proxy(value: str) -> str:
 
 RegionProxy = Annotated[str, AfterValidator(_parse_proxy)]
 """The address through which a region is reached: REGION=HOST:PORT."""
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    typed_value = parse_by_field_type

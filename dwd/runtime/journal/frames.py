@@ -28,7 +28,6 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import InvariantViolation
@@ -207,8 +206,3 @@ def decode_head(shape: BatchShape, head: Buffer, *, segment: int, offset: int, s
 
 def _compute_batch_seed(seed: int, offset: int) -> int:
     return crc32c(offset.to_bytes(8, "big"), seed)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    aligned = align_up
-    decode_shape = decode_fixed_header

@@ -7,7 +7,6 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, StorageFailed
@@ -72,9 +71,6 @@ class JournalReader:
             _, oldest = self._open.popitem(last=False)
             _close(oldest)
         return file
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        forget = close_segment
 
 
 def _close(file: File) -> None:

@@ -18,7 +18,6 @@ from collections.abc import Generator, Iterator, Mapping
 from dataclasses import replace
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
@@ -210,8 +209,3 @@ def _is_segment_empty(files: Files, path: Path) -> bool:
                 return False
             offset += len(piece)
     return True
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    cut = truncate_torn_batch
-    settle = reload_last_segment

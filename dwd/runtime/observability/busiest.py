@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from heapq import nlargest
 from statistics import median_high
-from typing import TYPE_CHECKING
 
 from dwd.runtime.observability import metrics
 
@@ -93,11 +92,6 @@ class Busiest:
         for instrument in metrics.instruments() if losers else ():
             if isinstance(instrument, metrics.Cumulative) and self.name in instrument.labels:
                 instrument.remove_series(self.name, losers)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        knows = is_tracked
-        review = rerank_if_due
-        label = count_and_label
 
 
 BUCKETS = Busiest("bucket")

@@ -11,7 +11,6 @@ what is already known: probes come every few seconds and must not wait for a pee
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
@@ -80,13 +79,6 @@ class Health:
         if name in self._live or name in self._started or name in self._ready:
             raise InvariantViolation(f"duplicate health check name {name}")
         checks[name] = check
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        ready = check_readiness
-        started = check_startup
-        add_live = add_liveness_check
-        add_ready = add_readiness_check
-        add_started = add_startup_check
 
 
 def _run_checks(checks: dict[str, Check]) -> HealthReport:

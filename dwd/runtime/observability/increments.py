@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import field
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.runtime.observability import metrics
@@ -56,9 +55,6 @@ class IncrementTracker:
                 increments.gauges.append((metric.declared, readings))
         return increments
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        take = collect_increments
-
 
 class IncrementMerger:
     """Adds the increments of one other process to the local metrics. Adds `labels` to that process's gauges."""
@@ -87,9 +83,6 @@ class IncrementMerger:
 
     def _add_labels(self, readings: list[tuple[float, Key]]) -> metrics.Reading:
         return [(value, dict(key) | self._labels) for value, key in readings]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        absorb = merge_increments
 
 
 def register_gatherer(gatherer: Callable[[], Awaitable[None]]) -> Callable[[], None]:
@@ -122,8 +115,3 @@ def _limit_bucket_label(key: Key, requests: float) -> Key:
     return tuple(
         (name, BUCKETS.count_and_label(str(value), requests) if name == BUCKETS.name else value) for name, value in key
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    before_export = register_gatherer
-    gather = gather_process_metrics

@@ -24,7 +24,7 @@ from collections.abc import Callable, Hashable, Mapping, MutableMapping
 from dataclasses import dataclass
 from enum import Enum
 from threading import Lock, RLock
-from typing import TYPE_CHECKING, Any, TextIO
+from typing import Any, TextIO
 
 import structlog
 from structlog.tracebacks import ExceptionDictTransformer
@@ -326,7 +326,3 @@ def _dumps(event: MutableMapping[str, Any], **_options: object) -> str:
 
 def _to_text(value: object) -> str:
     return value.hex() if isinstance(value, bytes | bytearray) else str(value)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    rendered = render_line

@@ -23,7 +23,7 @@ from enum import Enum
 from functools import lru_cache
 from itertools import islice, pairwise
 from threading import Lock
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 import structlog
 
@@ -159,9 +159,6 @@ class Cumulative(Instrument, Generic[Cell]):
             self._as_written[written] = cell = self._cells.setdefault(key, self._empty())
             return cell
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        forget = remove_series
-
 
 class Counter(Cumulative[_Sum]):
     """A sum that only grows."""
@@ -190,9 +187,6 @@ class Counter(Cumulative[_Sum]):
         for total, key in () if self._followed is tuple else _read_callback(self.name, self._followed):
             totals[key] = totals.get(key, 0) + total
         return totals
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        follow = include_totals
 
 
 class Histogram(Cumulative[Distribution]):
@@ -235,9 +229,6 @@ class Histogram(Cumulative[Distribution]):
     def values(self) -> dict[Key, Distribution]:
         """Returns a copy of the distributions by sorted label set."""
         return self.snapshot_values({})
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        values_since = snapshot_values
 
 
 class Gauge(Instrument):
@@ -366,8 +357,3 @@ def _read_callback(name: str, callback: Callable[[], Reading]) -> list[tuple[flo
     if len(pairs) > READINGS_MAX:
         _log.warning("gauge has too many label sets", metric=name, kept=READINGS_MAX)
     return pairs[:READINGS_MAX]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    canonical = normalize_labels
-    named = get_instrument

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Mapping
 from enum import StrEnum
 from functools import lru_cache
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol, cast
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -97,9 +97,6 @@ class Matcher:
             return (value == self.value) is (self.match is Match.EQUAL)
         return bool(_compile_matcher(self.value)(value)) is (self.match is Match.PATTERN)
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        holds = matches
-
 
 @frozen
 class Query:
@@ -173,9 +170,6 @@ class Span:
         """Returns the time of each point, the oldest first."""
         end, step_ms = self.end_unix_ms or now_unix_ms, self.step * 1000
         return tuple(range(end - (self.point_count - 1) * step_ms, end + 1, step_ms))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        points = point_count
 
 
 NOW = Span()

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import deque
 from threading import Lock
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB
@@ -52,9 +51,6 @@ class RecentLines:
         while self._bytes > bytes_max:
             self._bytes -= len(self._lines.popleft()) + 1
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        take = drain
-
 
 ALL = RecentLines(512 * KIB)
 WARNINGS = RecentLines(256 * KIB)
@@ -78,8 +74,3 @@ def add_child_lines(new: NewLines) -> None:
         ALL.add(line)
     for line in new.warnings:
         WARNINGS.add(line)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    absorb = add_child_lines
-    take = drain_new_lines

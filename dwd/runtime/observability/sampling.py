@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum
-from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
@@ -104,9 +103,6 @@ class Sampler:
         self._sample_credit -= 1
         return Reason.SAMPLE
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        decide = sample_trace
-
 
 class _Process:
     """Holds the sampler of this process; None while tracing is off."""
@@ -142,7 +138,3 @@ def end_request(
 def trace_id_of(request_id: str) -> str:
     """Derives a trace ID from a hexadecimal request ID by lowercasing it and padding it with leading zeros."""
     return request_id.lower().zfill(TRACE_ID_DIGITS)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    install = install_sampler

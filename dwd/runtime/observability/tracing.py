@@ -15,7 +15,7 @@ import json
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, NamedTuple, Self
+from typing import NamedTuple, Self
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -83,10 +83,6 @@ class Span:
         if encoded and len(encoded) <= RETURNED_BYTES_MAX and self.trace.admit_span():
             self.children.append(Returned(node, encoded))
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        adopt = attach_remote_spans
-        child = start_child
-
 
 class Trace:
     """The state shared by one request's spans in one process."""
@@ -103,9 +99,6 @@ class Trace:
         """Counts one more span and says whether it may be recorded."""
         self.spans += self.is_open
         return self.is_open and self.spans <= SPANS_MAX
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        admits = admit_span
 
 
 class Recording(Span):
@@ -179,10 +172,3 @@ def _pack_span(entry: Span | Returned, origin: float, trace_end: float) -> list[
         entry.attributes,
         [_pack_span(child, origin, trace_end) for child in entry.children],
     ]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    recording = record_for_caller
-    shared = record_shared_span
-    took = encode_duration_span
-    begin = begin_span

@@ -10,7 +10,6 @@ import io
 import json
 from collections.abc import Iterable
 from json.encoder import encode_basestring_ascii as _quoted
-from typing import TYPE_CHECKING
 
 from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
 from dwd.base.formats.audit.records import Record
@@ -61,7 +60,3 @@ def csv_line(record: Record) -> str:
 
 def _format_line(**fields: object) -> str:
     return json.dumps(fields, separators=(",", ":")) + "\n"
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    record_line = format_record_line

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from hashlib import sha256
-from typing import TYPE_CHECKING
 
 
 def hash_children(left: bytes, right: bytes) -> bytes:
@@ -46,8 +45,3 @@ def list_sibling_ranges(index: int, size: int) -> list[range]:
         ranges.append(range(split, end) if index < split else range(start, split))
         start, end = (start, split) if index < split else (split, end)
     return ranges[::-1]
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    parent = hash_children
-    siblings = list_sibling_ranges

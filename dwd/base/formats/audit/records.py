@@ -13,7 +13,6 @@ from __future__ import annotations
 import struct
 from dataclasses import field
 from hashlib import sha256
-from typing import TYPE_CHECKING
 
 from dwd.base.formats.audit.events import AuditEvent, decode_event
 from dwd.base.frozen import fast_dataclass
@@ -64,8 +63,3 @@ def decode_record(encoded: bytes, digest: bytes) -> Record:
     _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
     body = encoded[_LEAF_HEAD.size :]
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    chained = build_chained_record
-    record_hash = hash_record

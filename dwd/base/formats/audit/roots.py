@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import struct
 from hashlib import sha256
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, Stamp
@@ -57,6 +56,3 @@ class Root:
     def is_signed_by(self, public_key: bytes) -> bool:
         """Returns whether the root's signature is valid for `public_key`, which is 32 raw Ed25519 bytes."""
         return is_valid_signature(public_key, self.signature, self.message)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        signed_by = is_signed_by

@@ -12,7 +12,7 @@ import re
 import unicodedata
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 BRACKET_DEPTH_MAX = 63
 _CLASSES = dict(zip(("L", "R", "AL", "EN", "AN", "ES", "ET", "CS", "NSM", "BN"), "LRAEN+$,mm", strict=True))
@@ -62,7 +62,3 @@ def _find_bracket_pairs(text: str) -> list[tuple[int, int]]:
             pairs.append((starts[depth], position))
             starts, closers = starts[:depth], closers[:depth]
     return sorted(pairs)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    levels_of = compute_bidi_levels

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from itertools import groupby, islice, pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import uharfbuzz
 
@@ -114,10 +114,6 @@ class SystemFonts:
             self._opened[path] = uharfbuzz.Font(uharfbuzz.Face(blob))
             self._opened[path].scale = (EM, EM)
         return self._opened[path]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        shaped = shape_text
-        font_for = find_font
 
 
 def _rank_font(name: str, script: str) -> tuple[bool, bool, bool, int]:

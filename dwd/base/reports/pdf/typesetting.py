@@ -12,7 +12,6 @@ import unicodedata
 from collections.abc import Iterator
 from itertools import groupby, islice
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from reportlab.pdfbase.pdfmetrics import stringWidth
 
@@ -141,7 +140,3 @@ def _split_words(pieces: Iterator[Piece], width: float) -> Iterator[Line]:
                 yield [piece]
             else:
                 yield from ([_make_standard_piece(char, piece.font, piece.level)] for char in piece.cluster.text)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    lines_of = typeset_lines

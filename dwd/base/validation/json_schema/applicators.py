@@ -6,7 +6,6 @@ Source: JSON Schema Core 2020-12, section 10.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.validation.json_read import Json
@@ -167,8 +166,3 @@ def contains(node: Node, at_least: int, at_most: int | None) -> Part:
 def check_unique_items(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
     differ = yield from all_differ(validator, value if isinstance(value, list) else [])
     return None if differ else Failure(place, "uniqueItems", "unique items")
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    like = match_pattern
-    unique = check_unique_items

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from fractions import Fraction
-from typing import TYPE_CHECKING, TypeGuard
+from typing import TypeGuard
 
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.validator import Check
@@ -172,8 +172,3 @@ CHECKS: Mapping[str, Callable[[Json], Check]] = {
     "required": _compile_required,
     "dependentRequired": _compile_dependent_required,
 }
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    texts = require_strings
-    whole = require_count

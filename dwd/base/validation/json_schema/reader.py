@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 from dwd.base.errors import InvalidArgument
@@ -226,7 +225,3 @@ def _compile_pattern(text: Json, place: str) -> Pattern:
         return Pattern(text)
     except InvalidArgument as error:
         raise invalid_schema_error(place, error.message, hint=error.hint) from None
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    unfit = invalid_schema_error

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -76,9 +76,6 @@ class Node:
         self.same_value.extend(nodes)
         self.parts.append((kind, part(nodes)))
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        apply = add_applicator
-
 
 class Validator:
     """Validates one document."""
@@ -127,9 +124,6 @@ class Validator:
         self._pause = self._steps + STEPS_A_PIECE
         return True
 
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        step = count_steps
-
 
 def format_json_pointer(place: Place) -> str:
     """Returns `place` as a JSON pointer (RFC 6901), or only its end if it is long. "/" is the whole document."""
@@ -148,7 +142,3 @@ def _limit_error(allowed: str) -> InvalidArgument:
         rule="schema",
         allowed=allowed,
     )
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    pointer = format_json_pointer

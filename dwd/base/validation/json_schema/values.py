@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
-from typing import TYPE_CHECKING
 
 from dwd.base.validation.json_read import Json
 from dwd.base.validation.json_schema.validator import Validator
@@ -53,7 +52,3 @@ def _intern_value(validator: Validator, value: Json, numbers: dict[Hashable, int
     else:
         key = (isinstance(value, bool), value)
     return numbers.setdefault(key, len(numbers))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    same = is_json_equal

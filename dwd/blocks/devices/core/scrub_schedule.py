@@ -12,7 +12,6 @@ passes.
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base import gates
 from dwd.base.daily_window import ALWAYS, DailyWindow
@@ -175,7 +174,3 @@ def compute_scrub_rate(current: Pass, now_ms: int, days: float) -> float:
     if left <= 0:
         return HURRY_MAX * usual
     return min(HURRY_MAX * usual, max(usual, (current.total_bytes - current.done_bytes) / left))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    rate_of = compute_scrub_rate

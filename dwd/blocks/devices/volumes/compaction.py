@@ -19,7 +19,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt, DwError, StorageFailed
 from dwd.base.units import MIB
@@ -326,7 +325,3 @@ async def _append(volumes: Volumes, piece: _Piece) -> None:
             volumes.record_move(key, old, Place(position.segment, position.offset, old.head, old.length))
 
     await volumes.submit(frames, record_moves)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    sparse_volume = choose_sparse_volume

@@ -33,7 +33,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import apsw
 
@@ -126,9 +126,6 @@ class Place:
     @property
     def end(self) -> int:
         return self.offset + self.head + self.length
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        copy = copy_id
 
 
 @frozen
@@ -443,15 +440,6 @@ class FragmentIndex:
         row = self._db.execute("SELECT journal FROM checkpoint").fetchone()
         if row is not None and row[0] != self._journal:
             raise IndexDamaged("blocks.index_damaged", "fragment index belongs to different volumes")
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        drop_lying = drop_truncated
-        lying = list_in_volume
-        of_block = find_by_block
-        recall = find_cached
-        uses = get_usage
-        checkpoint = read_checkpoint
-        holds_anything = has_fragments
 
 
 @contextlib.contextmanager

@@ -14,7 +14,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.runtime.files import Buffer, File, Files
 
@@ -78,7 +77,3 @@ class OpenFiles:
         entry.retired = True
         if not entry.readers:
             entry.file.close()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        reading = open_for_read
-        forget = evict

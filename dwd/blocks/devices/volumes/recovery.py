@@ -18,7 +18,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import structlog
 
@@ -246,8 +245,3 @@ class _Scan:
         if self._writable:
             self._files.remove(self._path(segment))
         self._tail = Tail(segment=segment, offset=0, sequence=self._tail.sequence)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    changes_of_frame = decode_index_changes
-    first_sequence = decode_first_sequence

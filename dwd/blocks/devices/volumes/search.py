@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt
 from dwd.base.units import MIB
@@ -114,6 +113,3 @@ class VolumeSearch:
         reading, self._reading = self._reading, None
         if reading is not None:
             reading[0].close()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        left = volumes_left

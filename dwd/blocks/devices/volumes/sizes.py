@@ -12,8 +12,6 @@ volume being written would take up most of the device.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.units import GIB, MIB
@@ -90,8 +88,3 @@ def get_compaction_threshold(available: int, reserve: int) -> float:
         return LIVE_SHARE
     pressure = min(1.0, (2 * reserve - available) / reserve)
     return LIVE_SHARE + pressure * (LIVE_SHARE_SHORT - LIVE_SHARE)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    sizes_of = compute_device_sizes
-    live_share_min = get_compaction_threshold

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt
 from dwd.blocks.devices.volumes.fragment import PAGE_BYTES, FragmentHead, FragmentKey, decode_head, verify_pages
@@ -44,7 +43,3 @@ def verify_content(key: FragmentKey, place: Place, content: Buffer) -> FragmentH
         raise Corrupt("blocks.fragment_misplaced", "the index points to a different fragment")
     verify_pages(head, memoryview(content)[head.size :])
     return head
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    check = verify_content

@@ -19,7 +19,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
 from dwd.base.former_keywords import bind_new_keywords
@@ -449,17 +449,6 @@ class Volumes:
     def _close_files(self) -> None:
         self.open_files.close()
         self.index.close()
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        dead_in_newest = count_newest_dead_bytes
-        expected = has_recent_write
-        gone = has_pending_delete
-        moved = record_move
-        of_blocks = find_by_blocks
-        raw = read_raw
-        forget_listing = invalidate_listing
-        place_of = find_place
-        overlay_rows = unflushed_count
 
 
 def _not_found_error(key: FragmentKey) -> NotFound:

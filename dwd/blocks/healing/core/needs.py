@@ -17,7 +17,6 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from enum import Enum, IntEnum
-from typing import TYPE_CHECKING
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
@@ -73,9 +72,6 @@ class ClusterState:
         This state applies to blocks that one more loss would make unreadable.
         """
         return replace(self, dead=self.dead | self.spared) if self.spared else self
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        for_exposed_blocks = without_maintenance_exemption
 
 
 @frozen
@@ -301,8 +297,3 @@ def _count_tolerated_losses(available: Iterable[DeviceId], domain: Mapping[Devic
             break
         left -= sizes.pop()
     return lost
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    maker_of = choose_rebuild_target
-    needs_of = assess_block

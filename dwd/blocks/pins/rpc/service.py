@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import grpc
 
@@ -32,7 +32,3 @@ def serve_pins(server: RpcServer, answer: AskPins) -> None:
         return encode_value(await answer(decode_value(PinQuery, request)))
 
     server.add_generic(SERVICE, {"Ask": grpc.unary_unary_rpc_method_handler(handle_query)})
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    ask_peer = query_peer_pins

@@ -46,7 +46,6 @@ only if the bucket allows that. A fallback is never a single copy, but see `dwd.
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -299,12 +298,3 @@ def _explain_minimum(wanted: int, available: int) -> str:
 
 def _format_losses(count: int) -> str:
     return "1 loss" if count == 1 else f"{count} losses"
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    in_place_of = choose_fallback
-    profile_keeps = profile_meets_goal
-    shortfall = describe_shortfall
-    stand_ins = list_equivalent_profiles
-    weaker = list_weaker_profiles
-    choose = choose_profile

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from dwd.blocks.placement.core.layout import LayoutDevice
 
@@ -129,9 +128,6 @@ class Domains:
                 self.node_paths.append((path[0], path[1], path[2]))
             self.members[node].append(number)
             self.node_of.append(node)
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        targets = compute_targets
 
 
 def _compute_max_per_child(capacities: Sequence[int], slots: int) -> int:

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -152,10 +151,3 @@ def _count_tolerated_failures(held: tuple[int, ...], parity: int) -> int:
 
 def _sort_nonzero_descending(counts: Iterable[int]) -> tuple[int, ...]:
     return tuple(sorted((count for count in counts if count), reverse=True))
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    keeps = meets_goal
-    spread = compute_spread
-    survived = compute_tolerance
-    even_domains = build_even_domains

@@ -30,7 +30,6 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from sys import byteorder
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Corrupt, InvariantViolation, VersionRefused
 from dwd.base.frozen import frozen
@@ -109,10 +108,6 @@ class Layout:
         if fragments <= width:
             return tuple([devices[slot].device for slot in slots[start : start + fragments]])
         return tuple(devices[slots[start + i % width]].device for i in range(fragments))
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        places = assigned_devices
-        slots_held = count_slots_by_device
 
 
 def partition_of(block: BlockId, partitions: int) -> int:
@@ -225,7 +220,3 @@ def _slots_from_wire(raw: bytes, index_bytes: int) -> array[int]:
     if byteorder == "little":
         packed.byteswap()
     return array("H", packed)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    encoded_bytes = compute_encoded_size

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
-from typing import TYPE_CHECKING, Protocol, assert_never
+from typing import Protocol, assert_never
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
@@ -87,7 +87,3 @@ def survives_domain_loss(places: Iterable[DeviceId | None], domains: Mapping[Dev
     """Returns whether a block stays readable after any single domain fails. None marks a missing fragment."""
     held = Counter(None if device is None else domains.get(device) for device in places)
     return held.pop(None, 0) + max(held.values(), default=0) <= parity
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    outlives = survives_domain_loss

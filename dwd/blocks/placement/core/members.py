@@ -9,7 +9,6 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from statistics import median
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -68,9 +67,6 @@ class WhatIf:
         if len({device.device for device in staying}) != len(staying):
             raise AlreadyExists("layout.node_twice", "a node is added twice")
         return [device for device in staying if device.weight > 0]
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        of = apply_to
 
 
 def _create_devices(added: AddedNode, median_weight: int) -> list[LayoutDevice]:

@@ -19,7 +19,6 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import field
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId
@@ -69,10 +68,6 @@ class Losses:
             nodes=min(self.nodes, other.nodes),
             devices=min(self.devices, other.devices),
         )
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        least = min_with
-        of = at_level
 
 
 @frozen
@@ -253,9 +248,6 @@ class Movement:
                 if least[level]:
                     least[level] = _count_tolerated_failures(choices, parity, least[level])
         return Losses(zones=least[0], racks=least[1], nodes=least[2], devices=least[3])
-
-    if TYPE_CHECKING:  # former names, written by `make former-names`
-        survival = compute_survival
 
 
 _LEVELS = (Goal.ZONE, Goal.RACK, Goal.NODE, Goal.DEVICE)

@@ -15,7 +15,6 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import DeviceId, LayoutEpoch
@@ -106,7 +105,3 @@ def _remap_previous_lists(
         old = [new_indexes[i] for i in previous.slots[start : start + previous.width]]
         lists.append((old + [NONE] * width)[:width])
     return lists
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    partitions_for = choose_partition_count

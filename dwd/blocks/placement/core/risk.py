@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import astuple, fields
-from typing import TYPE_CHECKING
 
 from dwd.blocks.placement.core.movement import Losses, Movement, Survival
 
@@ -66,9 +65,3 @@ def _zip_tolerances(first: Losses, second: Losses) -> Iterator[tuple[str, int, i
     for field, before, after in zip(fields(Losses), astuple(first), astuple(second), strict=True):
         if field.name != "racks" or (before, after) != (first.zones, second.zones):
             yield field.name, before, after
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    refusals = list_refusal_reasons
-    stuck = describe_stall_risks
-    warnings = list_layout_warnings

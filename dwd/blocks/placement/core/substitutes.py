@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from dwd.base.ids import DeviceId, NodeId
 
@@ -83,10 +82,3 @@ def count_on_fullest_node(places: Iterable[DeviceId], nodes: Mapping[DeviceId, N
 
 def _count_in_fullest_domain(domains: Iterable[int]) -> int:
     return max(Counter(domains).values(), default=0)
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    apart = mask_repeated_devices
-    one_more_loss = survives_one_more_loss
-    one_node = count_on_fullest_node
-    substitute = choose_substitute

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from itertools import islice
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opentelemetry.sdk.resources import Resource
 from opentelemetry.sdk.trace import ReadableSpan
@@ -94,8 +94,3 @@ def _decode_remote_spans(encoded: str, position: _SpanPosition, asked_ns: int, a
         return list(_unpack_span_tree(packed, replace(position, origin_ns=asked_ns + transit_ns // 2)))
     except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
         return []
-
-
-if TYPE_CHECKING:  # former names, written by `make former-names`
-    spans_of = decode_spans
-    resource_of = build_node_resource

@@ -1,3 +1,0 @@
-# Former names, written by `make former-names`; do not edit.
-from dwd.raft.core.successors import *
-heirs = successors
