@@ -69,6 +69,7 @@ SERIES = (
     Series(name="1.3", follows="1.2", version=20),
     Series(name="1.4", follows="1.3", version=21),
     Series(name="1.5", follows="1.4", version=22),
+    Series(name="2.0", follows="1.5", version=23),
 )
 """All known series, oldest first. An entry never changes once it is released.
 

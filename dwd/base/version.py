@@ -1,3 +1,3 @@
 """The version of this build; pyproject.toml takes it from here."""
 
-VERSION = "1.5.0"
+VERSION = "2.0.0"

@@ -1,6 +1,6 @@
 """Runs each file of compose/ twice on MinIO and on dwd's image, and compares exit codes and every key's access.
 
-It needs podman, the programs `minio` and `mc`, and both tags of `make image ENGINE=podman`: `IMAGE=dwd:1.5.0`.
+It needs podman, the programs `minio` and `mc`, and both tags of `make image ENGINE=podman`: `IMAGE=dwd:2.0.0`.
 MinIO's images are those programs, mounted into dwd's. The services share one network that has only loopback.
 """
 
