@@ -11,8 +11,6 @@ import time
 from itertools import groupby
 from pathlib import Path
 
-from perf.former_names import current_path
-
 ROOT = Path(__file__).resolve().parent.parent
 BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glob("perf/*/bench_*.py"))}
 QUICK = {
@@ -85,9 +83,8 @@ FULL = {
 
 
 def select(word: str) -> list[str]:
-    """Return the benchmarks that a subject, a name or a former name stands for."""
-    named = current_path(f"bench_{word}")
-    names = [name for name, path in BENCHMARKS.items() if path == named or path.parent.name == word]
+    """Return the benchmarks that a subject or a name stands for."""
+    names = [name for name, path in BENCHMARKS.items() if word in {name, path.parent.name}]
     if not names:
         raise argparse.ArgumentTypeError(f"{word!r} is neither a subject nor a benchmark; `make perf-list` lists them")
     return names

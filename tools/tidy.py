@@ -30,13 +30,8 @@ TEXT_BYTES_MAX = 2_000_000
 
 ENTRY_POINTS = frozenset({"dwd.node.cli", "dwctl.main"})
 """Modules that pyproject.toml names; nothing imports them."""
-WITH_FINDER = (
-    "dwd/__init__.py",
-    "dwctl/__init__.py",
-)
-"""They install the finder of former module paths, and offer the client."""
-FORMER_NAMES = "former_names.py"
-"""That finder imports the modules of this name."""
+WITH_CLIENT = "dwctl/__init__.py"
+"""It offers the Python client."""
 FOR_TESTS = "dwd/testing/"
 """The package that holds the fakes of ports: tests are their users, and count as such."""
 PRINTING = ("dwctl/output.py", "dwd/node/cli.py", "dwd/node/commands/")
@@ -116,7 +111,7 @@ def traces(name: str, text: str) -> Iterator[str]:
 
 def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
     """What holds in the product's own code."""
-    if Path(name).name == "__init__.py" and name not in WITH_FINDER:
+    if Path(name).name == "__init__.py" and name != WITH_CLIENT:
         yield from docstring_only(name, tree)
     elif ast.get_docstring(tree) is None:
         yield f"{name}:1: no module docstring"
@@ -164,7 +159,7 @@ def dead_modules(trees: dict[str, ast.Module]) -> Iterator[str]:
             by_product |= names
     for name in trees:
         path = Path(name)
-        if path.parts[0] not in PRODUCT or path.name in {"__init__.py", "__main__.py", FORMER_NAMES}:
+        if path.parts[0] not in PRODUCT or path.name in {"__init__.py", "__main__.py"}:
             continue
         users = by_all if name.startswith(FOR_TESTS) else by_product
         if module_name(name) not in users | ENTRY_POINTS:

@@ -34,8 +34,7 @@ class Dwd(System):
     def client_command(self) -> list[str]:
         nodes = [[node["id"], node["grpc"]] for node in self._document["nodes"]]
         identity = Path(self._document["nodes"][0]["data_dir"]).parent / "identity"
-        # With --against, the client runs in another tree. Its former name works in both older and newer trees.
-        return [sys.executable, "-m", "perf.consensus.dwd_client", str(identity), json.dumps(nodes)]
+        return [sys.executable, "-m", "perf.raft.dwd_client", str(identity), json.dumps(nodes)]
 
     def restart(self, member: int) -> None:
         name = self._document["nodes"][member]["name"]

@@ -13,19 +13,17 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl import Client
-from tests.compat.releases import kept_examples
 from tests.support.daemons.federation import Federation, federation
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "region_failover.py"
-RELEASED = [path for path in kept_examples() if path.name.startswith(EXAMPLE.stem)]
 pytestmark = pytest.mark.integration
 
 
-def run_example(example: Path, world: Federation) -> subprocess.CompletedProcess[str]:
+def run_example(world: Federation) -> subprocess.CompletedProcess[str]:
     """The regions' directories serve as their contexts."""
     maintenance = [sys.executable, "-m", "dwctl.main", "region", "list", "--context", "eu"]
     return subprocess.run(
-        [sys.executable, example, "eu", "us", *maintenance],
+        [sys.executable, EXAMPLE, "eu", "us", *maintenance],
         cwd=world.root,
         env={**os.environ, **world.clusters["us"].env},
         capture_output=True,
@@ -50,15 +48,9 @@ def write_until(world: Federation, stopped: threading.Event) -> dict[str, str]:
     return acknowledged
 
 
-@pytest.mark.parametrize(
-    "example",
-    [
-        pytest.param(EXAMPLE, marks=pytest.mark.slow, id="current"),
-        *(pytest.param(path, marks=pytest.mark.campaign, id=path.parent.name) for path in RELEASED),
-    ],
-)
-def test_example_refuses_an_unready_region_and_loses_no_write(example: Path, tmp_path: Path) -> None:
-    assert len(example.read_text().splitlines()) < 40
+@pytest.mark.slow
+def test_example_refuses_an_unready_region_and_loses_no_write(tmp_path: Path) -> None:
+    assert len(EXAMPLE.read_text().splitlines()) < 40
     with federation(tmp_path) as world, Client(tmp_path / "eu") as client, ThreadPoolExecutor(1) as threads:
         world.bucket("shop")
         recipient = world.dwctl("eu", "backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
@@ -71,7 +63,7 @@ def test_example_refuses_an_unready_region_and_loses_no_write(example: Path, tmp
             ).good()
 
         add_backups("eu")
-        refused = run_example(example, world)
+        refused = run_example(world)
         assert (refused.returncode, "in us: " in refused.stderr) == (1, True), refused.stderr
         assert not client.list_failovers().failovers
         add_backups("us")
@@ -80,7 +72,7 @@ def test_example_refuses_an_unready_region_and_loses_no_write(example: Path, tmp
         stopped = threading.Event()
         writer = threads.submit(write_until, world, stopped)
         try:
-            finished = run_example(example, world)
+            finished = run_example(world)
         finally:
             stopped.set()
         assert finished.returncode == 0, finished.stderr

@@ -1,4 +1,4 @@
-"""Every runbook that this tree or a release ships, executed by dwctl on real daemons."""
+"""Every runbook that dwd ships, executed by dwctl on real daemons."""
 
 from __future__ import annotations
 
@@ -15,8 +15,6 @@ from typing import Any
 import pytest
 
 from dwd.features.runbooks.library import shipped
-from tests.compat.programs import RUNBOOKS, read_kept
-from tests.compat.releases import RELEASES
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import Cluster, clock, run, until
@@ -24,27 +22,6 @@ from tests.support.daemons.harness import Cluster, clock, run, until
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ALONE = "approvals=0"
 BODY = bytes(range(256)) * 1024
-
-
-def list_editions() -> dict[str, dict[str, str]]:
-    """Returns the runbooks of this tree, and of each release unless a later one ships the very same."""
-    editions = {"shipped": dict(shipped())}
-    for release in reversed(RELEASES[1:]):
-        if (sources := read_kept(release, RUNBOOKS)) not in editions.values():
-            editions[release] = sources
-    return editions
-
-
-@pytest.fixture(params=list(list_editions()))
-def books(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
-    """The argument that runs each runbook: its name, or an operator's copy from an earlier release."""
-    arguments = {name: name for name in shipped()}
-    if request.param != "shipped":
-        for name, source in read_kept(request.param, RUNBOOKS).items():
-            copy = tmp_path / f"{name}.yaml"
-            copy.write_text(source)
-            arguments[name] = str(copy)
-    return arguments
 
 
 @contextmanager
@@ -78,21 +55,22 @@ def halted(cluster: Cluster, *words: str) -> str:
     return job
 
 
-def test_every_shipped_runbook_is_executed_here(books: dict[str, str]) -> None:
+def test_every_shipped_runbook_is_executed_here() -> None:
     elsewhere = {"damaged-objects": "test_damaged_objects.py", "leaked-key": "test_undo.py"}
-    assert {name for name in books if f'books["{name}"]' not in Path(__file__).read_text()} == set(elsewhere)
+    tests = Path(__file__).read_text()
+    assert {name for name in shipped() if f'"{name}",' not in tests and f'"{name}")' not in tests} == set(elsewhere)
     for name, file in elsewhere.items():
         assert f'"runbook", "run", "{name}"' in Path(__file__).with_name(file).read_text()
 
 
-def test_one_node_is_looked_after(books: dict[str, str], tmp_path: Path) -> None:
+def test_one_node_is_looked_after(tmp_path: Path) -> None:
     with filled(tmp_path / "one", 1, "--devices", "3", "--profile", "replica-2") as (cluster, s3):
-        assert "(high)" in executed(cluster, books["incident-opening"], "title=smoke", "severity=high")["tell"]["text"]
-        job = halted(cluster, books["disk-full"], "free_percent=100")
+        assert "(high)" in executed(cluster, "incident-opening", "title=smoke", "severity=high")["tell"]["text"]
+        job = halted(cluster, "disk-full", "free_percent=100")
         cluster.dwctl("runbook", "answer", job, "accept").good()
         cluster.dwctl("runbook", "status", job, "--follow").good()
 
-        job = halted(cluster, books["key-rotation"])
+        job = halted(cluster, "key-rotation")
         assert cluster.dwctl("runbook", "approve", job, "--yes").code == 7
         cluster.act("kill", "n1")
         cluster.act("start", "n1")
@@ -101,17 +79,17 @@ def test_one_node_is_looked_after(books: dict[str, str], tmp_path: Path) -> None
         assert "operator/bob" in cluster.dwctl("runbook", "status", job, "--follow", json_out=False).good().out
 
         device = cluster.dwctl("device", "list").good().json["devices"][0]["id"]
-        job = halted(cluster, books["array-rebuild"], f"device={device}")
+        job = halted(cluster, "array-rebuild", f"device={device}")
         cluster.dwctl("layout", "auto", "off").good()
         cluster.dwctl("job", "cancel", job, "--yes").good()
         assert "steps undone: 1" in cluster.dwctl("runbook", "status", job, "--follow").err
-        assert executed(cluster, books["configuration-rollback"], ALONE)["apply"]["state"] == "done"
+        assert executed(cluster, "configuration-rollback", ALONE)["apply"]["state"] == "done"
         version = cluster.dwctl("settings", "set", "layout.automatic=on", "scrub.period=14").good().json["version"]
         cluster.dwctl("settings", "set", "scrub.period=2").good()
-        executed(cluster, books["configuration-rollback"], f"settings={version}", "layout=false", ALONE)
+        executed(cluster, "configuration-rollback", f"settings={version}", "layout=false", ALONE)
         assert cluster.dwctl("settings", "get", "scrub.period").good().json["value"] == "14"
-        executed(cluster, books["array-rebuild"], f"device={device}", ALONE)
-        executed(cluster, books["certificate-renewal"], "operators_minutes=1", ALONE)
+        executed(cluster, "array-rebuild", f"device={device}", ALONE)
+        executed(cluster, "certificate-renewal", "operators_minutes=1", ALONE)
         assert s3.get_object(Bucket="photos", Key="cat")["Body"].read() == BODY
         assert len(cluster.dwctl("runbook", "history", "array-rebuild").good().json["runs"]) == 2
 
@@ -169,7 +147,7 @@ def test_no_other_layout_is_applied_when_the_earlier_settings_turn_on_automatic_
         assert ask("settings", "get", "layout.automatic")["value"] == "off"
 
 
-def test_objects_are_restored(books: dict[str, str], tmp_path: Path) -> None:
+def test_objects_are_restored(tmp_path: Path) -> None:
     with filled(tmp_path / "one", 1) as (cluster, s3):
         (tmp_path / "repo").mkdir()
         recipient = cluster.dwctl("backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
@@ -180,32 +158,32 @@ def test_objects_are_restored(books: dict[str, str], tmp_path: Path) -> None:
             ("repo=safe", "bucket=photos"),
             f"at={datetime.fromtimestamp(clock.unix_ms() / 1000, UTC).isoformat()}",
         )
-        executed(cluster, books["bucket-restore"], *what, "to_bucket=copy")
-        executed(cluster, books["object-restore"], *what, "key=cat", "to_bucket=single")
+        executed(cluster, "bucket-restore", *what, "to_bucket=copy")
+        executed(cluster, "object-restore", *what, "key=cat", "to_bucket=single")
         s3.put_object(Bucket="photos", Key="cat", Body=b"spoilt")
-        back = (books["point-in-time"], *what, at, "overwrite=true", ALONE)
+        back = ("point-in-time", *what, at, "overwrite=true", ALONE)
         until("the archive has that instant", lambda: cluster.dwctl("runbook", "run", *back, "--dry-run").good())
         executed(cluster, *back)
         for bucket in ("copy", "single", "photos"):
             assert s3.get_object(Bucket=bucket, Key="cat")["Body"].read() == BODY
 
 
-def test_quorum_is_recovered(books: dict[str, str], tmp_path: Path) -> None:
+def test_quorum_is_recovered(tmp_path: Path) -> None:
     with filled(tmp_path / "three", 3, "--profile", "replica-3") as (cluster, _):
         cluster.wait_whole()
         cluster.act("kill", "n2", "n3")
 
         def planned() -> Any:
-            return cluster.dwctl("runbook", "run", books["quorum-loss"], "--dry-run").good().json["steps"][1]["output"]
+            return cluster.dwctl("runbook", "run", "quorum-loss", "--dry-run").good().json["steps"][1]["output"]
 
         plan = until("the dry run has a plan", planned, seconds=180)
         cluster.dwctl("cluster", "recover", "apply", "--hash", plan, "--yes").good()
         until("it serves", lambda: cluster.status()["health"] != "unavailable")
-        assert executed(cluster, books["quorum-loss"])["serving"]["output"] == cluster.status()["recovery_epoch"] > 0
+        assert executed(cluster, "quorum-loss")["serving"]["output"] == cluster.status()["recovery_epoch"] > 0
 
 
-def test_node_is_replaced_on_a_scratch_cluster(books: dict[str, str], tmp_path: Path) -> None:
-    words = ("runbook", "test", books["node-replacement"], "node=n2", "successor=n1", "--nodes", "2", "--json")
+def test_node_is_replaced_on_a_scratch_cluster(tmp_path: Path) -> None:
+    words = ("runbook", "test", "node-replacement", "node=n2", "successor=n1", "--nodes", "2", "--json")
     assert run("dwctl.main", *words, env={"XDG_CONFIG_HOME": str(tmp_path)}).good().json["state"] == "done"
 
 
@@ -239,16 +217,16 @@ def test_run_goes_on_when_its_dwctl_was_interrupted_in_a_script(
     assert cluster.dwctl("runbook", "status", job, "--follow", "--allow-scripts").good().json["state"] == "done"
 
 
-def test_region_is_failed_over_and_back(books: dict[str, str], tmp_path: Path) -> None:
+def test_region_is_failed_over_and_back(tmp_path: Path) -> None:
     with federation(tmp_path / "world", "eu,us,ap", witness="ap") as world:
         eu = world.clusters["eu"]
         shown = until(
-            "it can", lambda: eu.dwctl("runbook", "run", books["region-failover"], "--dry-run", json_out=False).good()
+            "it can", lambda: eu.dwctl("runbook", "run", "region-failover", "--dry-run", json_out=False).good()
         )
         assert "eu pauses new writes until us has caught up" in shown.out
         assert not eu.dwctl("failover", "history").good().json["failovers"]
-        executed(eu, books["region-failover"], ALONE)
-        executed(eu, books["region-failback"], ALONE)
+        executed(eu, "region-failover", ALONE)
+        executed(eu, "region-failback", ALONE)
         assert [one["outcome"] for one in eu.dwctl("failover", "history").good().json["failovers"]] == ["done"] * 2
         world.dev("kill", "us")
-        assert executed(eu, books["region-failover"], "region=us", "unplanned=true", ALONE)["fence"]["state"] == "done"
+        assert executed(eu, "region-failover", "region=us", "unplanned=true", ALONE)["fence"]["state"] == "done"

@@ -1,4 +1,4 @@
-"""Prints the surface of a tree of any release, or of this one: `python -m tools.surface [TREE]`."""
+"""Prints the surface of this tree, or of the last release's: `python -m tools.surface [TREE]`."""
 
 from __future__ import annotations
 

@@ -33,11 +33,9 @@ def lines() -> Iterator[str]:
 @cache
 def verbs() -> dict[str, Any]:
     """Returns every command that does something, by its words."""
-    dwctl = Place.DWCTL.get()
-    build = Place.ADD_SHARED_FLAGS.get() or typer.main.get_command
     waiting = {
         "dwd": typer.main.get_command(Place.DWD.get()),
-        "dwctl": build(dwctl if isinstance(dwctl, typer.Typer) else dwctl()),
+        "dwctl": Place.ADD_SHARED_FLAGS.get()(Place.DWCTL.get()()),
     }
     found = {}
     while waiting:

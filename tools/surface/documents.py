@@ -18,18 +18,15 @@ from typing import Any
 from tools.surface.commands import verbs
 from tools.surface.sources import Sources
 
-PRINTERS = {"print_result": 0, "value": 0, "table": 1, "page": 2}  # earlier releases use `value`
-"""The methods of dwctl's output, with the position of the document among their arguments.
-
-dwd calls `print_line`, which earlier releases name `say`.
-"""
+PRINTERS = {"print_result": 0, "table": 1, "page": 2}
+"""The methods of dwctl's output, with the position of the document among their arguments."""
 CALLS_DEEP = 5
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
 def lines(sources: Sources) -> Iterator[str]:
     schema = sources.tree / "docs/schemas/dwctl.json"
-    definitions = json.loads(schema.read_text())["$defs"] if schema.exists() else {}
+    definitions = json.loads(schema.read_text())["$defs"]
     yield from (f"json of errors has {path}" for path in _described(definitions.get("error", {}), definitions, "", ()))
     for words, command in verbs().items():
         described = definitions.get(words.removeprefix("dwctl ").replace(" ", "-"), {})
@@ -84,7 +81,7 @@ def _printed_by(call: ast.Call) -> ast.expr | None:
     match call:
         case ast.Call(func=ast.Attribute(attr=name), args=args) if name in PRINTERS and len(args) > 1:
             return args[PRINTERS[name]] if len(args) > PRINTERS[name] else None
-        case ast.Call(func=ast.Name(id="print_line" | "say"), args=[text]):
+        case ast.Call(func=ast.Name(id="print_line"), args=[text]):
             return text
     return None
 

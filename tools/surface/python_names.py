@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import ast
 import inspect
+import pkgutil
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from tools.surface.places import PACKAGES, imported
+from tools.surface.places import PACKAGES
 
 IMPLEMENTED = {
     "StateMachine": "dwd.raft.ports",
     "Transport": "dwd.raft.transport",
-    "Topology": "dwd.placement.topology",
+    "Topology": "dwd.blocks.placement.topology",
 }
-"""The protocols that examples implement without importing them. These paths are public, so they outlast a move."""
+"""The protocols that examples implement without importing them."""
 OPTIONAL = {"expects_costly_entries"}
 """Members of those protocols that an implementation may leave out."""
 _IMPORT = re.compile(rf"^\s*from ((?:{'|'.join(PACKAGES)})[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
@@ -25,19 +26,17 @@ _BLOCK = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
 def lines(tree: Path) -> Iterator[str]:
     """Of a class, only the members count whose names the programs use."""
-    examples = [path.read_text() for path in (*tree.glob("examples/*.py"), *tree.glob("tests/compat/kept/*/*.py.txt"))]
+    examples = [path.read_text() for path in tree.glob("examples/*.py")]
     pages = (path.read_text() for path in (tree / "README.md", *tree.glob("docs/**/*.md")))
     blocks = (block for page in pages for block in _BLOCK.findall(page) if _IMPORT.search(block))
     text = "\n".join([*examples, *blocks])
     used = set(re.findall(r"\.([A-Za-z]\w*)", _IMPORT.sub("", text)))
     for module, names in _IMPORT.findall(text):
         for alias in ast.parse(f"from _ import {names}").body[0].names:
-            found = getattr(imported(module), alias.name, None) or imported(f"{module}.{alias.name}")
-            if found is not None:
-                yield from _name(f"python {module}.{alias.name}", found, used)
+            yield from _name(f"python {module}.{alias.name}", pkgutil.resolve_name(f"{module}.{alias.name}"), used)
     for name, module in IMPLEMENTED.items():
-        if f"Implements `{name}`" in text and (protocol := getattr(imported(module), name, None)):
-            yield from _protocol(f"python protocol {module}.{name}", protocol)
+        if f"Implements `{name}`" in text:
+            yield from _protocol(f"python protocol {module}.{name}", pkgutil.resolve_name(f"{module}:{name}"))
 
 
 def _name(subject: str, found: Any, used: set[str]) -> Iterator[str]:

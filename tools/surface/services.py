@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import re
 import typing
 from collections.abc import Iterator
 from itertools import chain
@@ -15,21 +14,17 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 from tools.surface.places import PUBLIC_PROTOBUF, Place
 from tools.surface.sources import Sources
 
-_UNIT_WORDS = {"s": "_seconds", "By": "_bytes", "By/s": "_bytes_per_second"}
-
 
 def lines(sources: Sources) -> Iterator[str]:
     yield from chain(_node_settings(), _grpc(sources), _routes(sources), _metrics(sources))
-    for setting in (Place.CLUSTER_SETTINGS.get() or {}).values():
+    for setting in Place.CLUSTER_SETTINGS.get().values():
         yield f"setting {setting.name}"
         if setting.per:
             yield f"setting {setting.name} per {setting.per}"
     # Names that end in "Setting" are not of the S3 API. They stand for whatever is answered with a default.
     yield from (f"s3 {one.value}" for one in Place.S3_OPERATIONS.get() if not one.value.endswith("Setting"))
-    rules = Place.ALERTS.get() or ()
-    yield from (f"alert {rule.name}" for rule in (rules() if callable(rules) else rules))
-    tables = Place.SQL_TABLES.get() or ()
-    for table in tables() if callable(tables) else tables:
+    yield from (f"alert {rule.name}" for rule in Place.ALERTS.get()())
+    for table in Place.SQL_TABLES.get()():
         yield from (f"sql {table.name}.{column.name}" for column in table.columns)
 
 
@@ -39,7 +34,7 @@ def _node_settings() -> Iterator[str]:
     for section, field in Place.NODE_SETTINGS.get().model_fields.items():
         model = next(iter(typing.get_args(field.annotation)), field.annotation)
         keys += [f"{section}.{key}" for key in model.model_fields]
-    for renaming in reversed(getattr(Place.RENAMINGS.get(), "renamings", ())):
+    for renaming in reversed(Place.RENAMINGS.get().renamings):
         for former, now in renaming.names:
             keys += [former + key.removeprefix(now) for key in keys if f"{key}.".startswith(f"{now}.")]
     return (f"config {key}" for key in keys)
@@ -76,14 +71,10 @@ def _types(messages: Any, enums: Any) -> Iterator[str]:
 
 def _routes(sources: Sources) -> Iterator[str]:
     """The routes that are not made from gRPC methods."""
-    if (kind := Place.REST_OPERATION.get()) is None:
-        yield from (
-            f"route GET {path}" for text in sources.texts.values() for path in re.findall(r'add_get\("(.+?)"', text)
-        )
-        return
+    kind = Place.REST_OPERATION.get()
     modules = sources.imported(rf"= {kind.__name__}\(\n")
     operations = [one for module in modules for one in vars(module).values() if isinstance(one, kind)]
-    for make in filter(None, (Place.PROBES.get(), Place.REGION_PROBES.get())):
+    for make in (Place.PROBES.get(), Place.REGION_PROBES.get()):
         operations += [one.operation for one in make(*(MagicMock() for _ in inspect.signature(make).parameters))]
     for one in operations:
         route = f"route {one.method} {one.path.text}"
@@ -112,25 +103,14 @@ def _fields(schema: Any, named: Any, at: str) -> Iterator[str]:
 def _metrics(sources: Sources) -> Iterator[str]:
     """Metrics have one name in Prometheus, and another in OpenTelemetry and dwctl."""
     list(sources.imported(r'\b(counter|gauge|histogram)\(\s*"dwd\.'))
-    name_of = Place.PROMETHEUS_NAME.get() or _exporters_name
+    name_of = Place.PROMETHEUS_NAME.get()
     for one in Place.INSTRUMENTS.get()():
         yield f"metric {one.name}"
-    standard = Place.STANDARD_METRICS.get()
-    for one in (*Place.INSTRUMENTS.get()(), *(standard(0.0) if standard else ())):
+    for one in (*Place.INSTRUMENTS.get()(), *Place.STANDARD_METRICS.get()(0.0)):
         yield f"metric {name_of(one)} is a {_kind(one)}"
         yield from (f"metric {name_of(one)} has {label}" for label in getattr(one, "labels", ()))
-    if scrape := Place.FIRST_SCRAPE.get():  # the metrics that a library added
-        text = scrape().decode()
-        yield from (f"metric {name} is a {kind}" for name, kind in re.findall(r"(?m)^# TYPE (\S+) (\S+)", text))
-        yield from (f"metric {name} has {label}" for name, label in re.findall(r"(?m)^(\w+)\{(\w+)=", text))
 
 
 def _kind(instrument: Any) -> str:
     names = [kind.__name__.lower() for kind in type(instrument).__mro__]
     return next(name for name in names if name in {"counter", "gauge", "histogram"})
-
-
-def _exporters_name(instrument: Any) -> str:
-    """Returns the name that OpenTelemetry's exporter for Prometheus gives, which the first releases used."""
-    word = _UNIT_WORDS.get(instrument.unit, "")
-    return instrument.name.replace(".", "_").removesuffix(word) + word + "_total" * (_kind(instrument) == "counter")

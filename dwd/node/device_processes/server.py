@@ -71,7 +71,7 @@ class DeviceServer:
             (gauge, readings if "device" in gauge.labels else [(value, (*key, own)) for value, key in readings])
             for gauge, readings in metrics.gauges
             if "device" in gauge.labels
-            or gauge.name.startswith(("dwd.process.descriptors.", "dwd.process.memory", "dwd.rpc.bulk."))
+            or gauge.name.startswith(("dwd.process.descriptors.", "dwd.process.memory", "dwd.net.rpc.bulk."))
         ]
         return Report(
             status=self._build_status(),

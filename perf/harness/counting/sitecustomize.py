@@ -28,8 +28,7 @@ SMALL_PARTS = "ALLOW_SMALL_PARTS"
 SIGNAL = signal.SIGUSR1
 OF_THE_LOOP = {"create_task": "tasks", "call_later": "timers", "call_soon_threadsafe": "hand-overs"}
 """What a call of each method counts as. uvloop's `call_at` calls `call_later`."""
-WATCH = "dwd.rpc.exchange.watch"
-"""The former path, which older trees have too."""
+WATCH = "dwd.net.rpc.exchange.watch"
 """Every message of an exchange passes its `StallWatch.write`, whether gRPC or a socket carries it."""
 TICK_SECONDS, SAMPLE_SECONDS = 0.005, 0.03
 FRAMES = 6

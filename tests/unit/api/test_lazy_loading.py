@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import pkgutil
 import re
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 from unittest.mock import DEFAULT, Mock
 
@@ -39,6 +41,21 @@ async def test_validation_loads_every_module_that_declares_a_field(monkeypatch: 
     await FakeContext().servicer("Validation")
     assert declaring
     assert declaring <= {call.args[0].partition(":")[0] for call in load.call_args_list}
+
+
+@pytest.mark.slow
+def test_every_reference_by_string_resolves() -> None:
+    """Neither mypy nor an editor follows these, so a move or a rename would break them unnoticed."""
+    root = Path(dwd.__file__).parents[1]
+    paths = (path for folder in ("dwd", "dwctl", "examples", "perf", "tools") for path in (root / folder).rglob("*.py"))
+    pattern = re.compile(r'"(dw(?:d|ctl)(?:\.\w+)+:\w+)"|"-m", "((?:dwd|dwctl|perf)[\w.]*)"')
+    matches = {match for path in paths for match in pattern.findall(path.read_text())}
+    assert len(matches) > 50
+    for reference, program in sorted(matches):
+        if reference:
+            pkgutil.resolve_name(reference)
+        else:
+            assert find_spec(program), program
 
 
 @pytest.mark.slow

@@ -5,7 +5,6 @@ import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
-from dataclasses import fields
 
 import pytest
 
@@ -30,7 +29,7 @@ from dwd.node.blocks import device_inspection, device_membership, device_monitor
 from dwd.node.blocks.device_membership import DeviceMembership
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.blocks.device_opener import DeviceOpener, DeviceSetup
-from dwd.node.blocks.devices import DeviceSet, open_devices
+from dwd.node.blocks.devices import DeviceSet
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.membership.announce import AnnounceWorker
 from dwd.runtime.clock import SystemClock, SystemRng
@@ -455,33 +454,3 @@ async def test_empty_directory_waits_when_the_record_and_all_disks_are_gone(site
 async def test_new_node_formats_its_own_directory_beside_an_inherited_disk(site, d0, d1):
     await site.create(d0)
     assert (await site.start(d0, d1, node=2))[1].device.serves
-
-
-async def test_devices_open_without_a_monitor_as_in_1_2(site, d0):
-    (device,) = await site.create(d0)
-    await site.stop()
-    host = DeviceHost(LocalFragments(site.clock), site.files, site.clock)
-    arguments = {field.name: getattr(site.monitor.opener._setup, field.name) for field in fields(DeviceSetup)}
-    del arguments["remove"]
-    setup = DeviceSetup(**arguments | {"open": host.open})
-    opener = DeviceOpener(setup, [DeviceSettings(path=d0)])
-    site.stack.push_async_callback(host.close)
-    devices = await open_devices(setup, opener)
-    assert [opened.id for opened in devices.list_open_devices()] == [device]
-    assert await opener.has_marker(opener.slots[0])
-
-
-async def test_opener_can_be_overridden_and_called_as_in_1_2(site, d0, d1, monkeypatch):
-    inherited, refused = DeviceOpener.open, []
-
-    async def override(self, slot):
-        try:
-            await inherited(self, slot)
-        except VersionRefused:
-            refused.append(slot.path)
-            raise
-
-    monkeypatch.setattr(DeviceOpener, "open", override)
-    format_device(site.files, d0, ClusterId("cd" * 16), SystemRng())
-    slots = await site.start(d0, d1, settle=False)
-    assert (refused, slots[1].device.serves) == ([d0], True)

@@ -9,7 +9,6 @@ import pytest
 import zstandard
 
 import dwd
-from dwd.base import former_paths
 from dwd.runtime import pinned_package
 
 PIN = """
@@ -19,8 +18,8 @@ pin_package()
 package = pathlib.Path("dwd").resolve()
 """
 USE = """
-from dwd.late.module import FORMER_VALUE
-print(FORMER_VALUE, read_folder(package / "late/data"))
+from dwd.late.module import VALUE
+print(VALUE, read_folder(package / "late/data"))
 """
 REPLACE = """
 (package / "late/module.py").write_text("VALUE = 'newer'")
@@ -30,14 +29,12 @@ REPLACE = """
 
 @pytest.fixture
 def python(tmp_path):
-    for folder in ("dwd/base", "dwd/runtime", "dwd/late/data"):
+    for folder in ("dwd/runtime", "dwd/late/data"):
         (tmp_path / folder).mkdir(parents=True)
-    for name in ("dwd", "dwd/base", "dwd/runtime", "dwd/late"):
+    for name in ("dwd", "dwd/runtime", "dwd/late"):
         (tmp_path / name / "__init__.py").touch()
     (tmp_path / "zstandard").symlink_to(Path(zstandard.__file__).parent)
     shutil.copy(pinned_package.__file__, tmp_path / "dwd/runtime")
-    shutil.copy(former_paths.__file__, tmp_path / "dwd/base")
-    (tmp_path / "dwd/base/former_paths.txt").write_text("dwd.late.module dwd.late.module FORMER_VALUE=VALUE")
     (tmp_path / "dwd/__init__.py").write_text(Path(dwd.__file__).read_text())
     (tmp_path / "dwd/late/module.py").write_text("VALUE = 'old'")
     (tmp_path / "dwd/late/data/a.txt").write_text("text")

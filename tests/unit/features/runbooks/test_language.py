@@ -18,7 +18,6 @@ from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.features.runbooks.core.templates import evaluate_expression, render_value
 from dwd.features.runbooks.library import require_compatible_syntax, shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
-from tests.compat.programs import RUNBOOKS, read_kept
 
 VERBS = list_jobs_and_methods()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
@@ -30,13 +29,6 @@ TEN = "[0,1,2,3,4,5,6,7,8,9]"
 @pytest.mark.parametrize("name", shipped())
 def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
-
-
-@pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])
-def test_renamed_step_of_1_1_waits_only_for_repair(name: str) -> None:
-    source = re.sub("whole|Every block has its redundancy", "repaired", read_kept("1.1.0", RUNBOOKS)[name])
-    (step,) = (step for step in parse(source, VERBS).steps if step.id == "repaired")
-    assert "blocks_degraded == 0" in step.expect
 
 
 @pytest.mark.parametrize(
@@ -63,15 +55,14 @@ def test_only_a_guard_requires_full_redundancy_by_default(before, timeout, after
     assert evaluate_expression(step.expect, {"result": as_document(status), "steps": {}}) is passes
 
 
-@pytest.mark.parametrize("sources", [shipped(), read_kept("1.1.0", RUNBOOKS)], ids=["shipped", "1.1.0"])
 @pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])
 @pytest.mark.parametrize(("degraded", "done"), [(0, True), (1, False), (None, False)])
 def test_runbook_waits_only_for_repair_when_a_bucket_has_one_copy(
-    sources: dict[str, str], name: str, degraded: int | None, *, done: bool
+    name: str, degraded: int | None, *, done: bool
 ) -> None:
     status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=degraded, single_copy_buckets=1))
     assess_health(status)
-    step = next(one for one in parse(sources[name], VERBS).steps if one.id == "whole")
+    step = next(one for one in parse(shipped()[name], VERBS).steps if one.id == "whole")
     assert evaluate_expression(step.expect, {"result": as_document(status), "steps": {}}) is done
 
 

@@ -13,7 +13,6 @@ from dwd.features.runbooks.core.language import parse
 from dwd.features.runbooks.core.model import flatten_steps
 from dwd.features.runbooks.core.options import PLAN_JOB, explain_options
 from dwd.features.runbooks.library import shipped
-from tests.compat.programs import RUNBOOKS, read_kept
 
 VERBS = list_jobs_and_methods()
 REFUSING_CODE = {
@@ -66,6 +65,6 @@ def test_option_is_explained_by_its_parameter(name, step, refusal, note):
 
 
 def test_copy_without_the_parameter_is_told_what_to_add():
-    source = read_kept("1.4.0", RUNBOOKS)["region-failover"]
+    source = "name: copy\nsteps:\n- {id: fence, do: region.failover}\n"
     assert explain(source, "fence", "pass --force").endswith("no parameter: give step fence `force: true`")
     assert explain(source, "fence", "run `dwctl bucket set b --owner x`") == ""
