@@ -48,9 +48,6 @@ def _section(setting: AnySetting) -> Iterator[str]:
     if setting.per:
         yield f"* Override it for one {setting.per} with `--{setting.per}`."
     if setting.since:
-        exempt = " or ".join(f"`{setting.kind.show(value)}`" for value in setting.earlier_behavior)
-        yield f"* Needs a cluster that is finalized at {series_for_active_version(setting.since).name} or later" + (
-            f", unless you set it to {exempt}." if exempt else "."
-        )
+        yield f"* Needs a cluster that is finalized at {series_for_active_version(setting.since).name} or later."
     if not setting.portable:
         yield "* Backups do not include it."

@@ -1,6 +1,5 @@
 """Defines the cluster settings for bucket defaults and behavior."""
 
-from dwd.base import gates
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, OneOf, Size, Whole
 from dwd.base.units import GIB, KIB
@@ -32,8 +31,6 @@ MINIO_COMPATIBLE = Setting(
     kind=SWITCH,
     default=False,
     per=Level.BUCKET,
-    since=gates.MINIO_COMPATIBILITY,
-    earlier_behavior=(False,),
     affects=(
         "With on, S3 follows MinIO where it differs from AWS. Buckets without CORS rules allow every origin, and "
         "PutBucketPolicy can make a bucket public. The key /a means a, so first rename existing objects whose keys "
@@ -45,7 +42,6 @@ OUTBOX_BYTES_MAX = Setting(
     name="notifications.outbox_bytes_max",
     kind=Size(least=4 * KIB, most=1024 * GIB),
     default=2 * GIB,
-    since=gates.NOTIFICATION_OUTBOX,
     affects=(
         "Maximum size of undelivered webhook events per shard. An event uses about 250 bytes. An alert fires at "
         "half of the limit. Above the limit, the oldest events of the longest queue are dropped. The limit is "

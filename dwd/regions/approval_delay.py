@@ -23,8 +23,6 @@ DELAY: Setting[int | None] = Setting(
     name="approvals.delay",
     kind=OrWord(kind=Duration(least=10, most=DELAY_SECONDS_MAX), word="off"),
     default=None,
-    since=gates.APPROVAL_DELAY,
-    earlier_behavior=(None,),
     affects=(
         "How long an operation that removes protection waits, unless a second operator approves it. The longest "
         "delay of any region applies in all regions. Shortening it or turning it off waits too."

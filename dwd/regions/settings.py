@@ -2,7 +2,6 @@
 
 from enum import StrEnum
 
-from dwd.base import gates
 from dwd.base.replication import RETURN_MS
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Whole
@@ -28,8 +27,6 @@ WHEN_CUT_OFF = Setting(
     name="regions.when_cut_off",
     kind=OneOf({mode.value: mode for mode in WhenCutOff}),
     default=WhenCutOff.DIVERT,
-    since=gates.REGION_LEASES,
-    earlier_behavior=(WhenCutOff.SERVE,),
     affects=(
         "What this region does when it cannot reach a majority of three or more regions for 15 s. serve: keep "
         "serving. divert: fail /health/region, so that load balancers send clients elsewhere. refuse-writes: also "
@@ -42,8 +39,6 @@ FALLBACK_ENDPOINTS = Setting(
     name="regions.fallback_endpoints",
     kind=SWITCH,
     default=True,
-    since=gates.FALLBACK_ENDPOINTS,
-    earlier_behavior=(False,),
     affects=(
         "Whether regions use each other's remaining `listen.regions` listeners while no endpoint answers. If off, this "
         "region neither offers its listeners nor dials those of others."
@@ -55,8 +50,6 @@ LEAVE_GRACE = Setting(
     name="regions.leave_grace",
     kind=Duration(least=0, most=RETURN_MS // 1_000),
     default=DAY_SECONDS,
-    since=gates.LEAVE_GRACE,
-    earlier_behavior=(0,),
     affects=(
         "How long this region keeps its copies of a bucket after it was removed from that bucket. Adding it back "
         "meanwhile keeps them. Locked versions stay until their locks end."
@@ -67,7 +60,6 @@ DELETED_KEYS_MAX = Setting(
     name="regions.strong_deleted_keys_max",
     kind=Whole(least=0, most=10**10, unit="keys"),
     default=0,
-    since=gates.COUNT_VOTES,
     affects=(
         "Maximum number of deleted keys that a strong bucket tracks before this region rejects new keys in it. "
         "Each uses a row in every voter until strong consistency is turned off. dwctl status warns at half the "

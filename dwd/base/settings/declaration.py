@@ -81,21 +81,10 @@ class Setting(Generic[T]):
     """A rule that describes a value's irreversible effects. The operator must confirm them before the change."""
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
-    former_default: tuple[int, T] | None = None
-    """The default that the setting had in earlier releases, as (version that changed the default, old value).
-
-    The old value remains the default until the cluster finalizes an upgrade to that version. Finalizing the upgrade
-    stores the old value explicitly, so existing clusters keep it.
-    """
     since: int = 0
-    """The gate (`dwd.base.gates`) of the release that added the setting, or 0 if every release has it.
+    """The gate (`dwd.base.gates`) of the release that added the setting, or 0 if the previous release has it.
 
-    Earlier releases would ignore a value. So it is refused below this active version, and blocks a rollback below it.
-    """
-    earlier_behavior: tuple[T, ...] = ()
-    """The values that ask for what earlier releases do anyway. `since` does not apply to them.
-
-    They let an operator opt out of new behavior before finalizing turns it on.
+    That release would ignore a value. So it is refused below this active version, and blocks a rollback below it.
     """
 
     def __post_init__(self) -> None:
@@ -109,20 +98,9 @@ class Setting(Generic[T]):
         """Returns the effective value for the given node, bucket or region, or else for the cluster."""
         return self.resolve(stored, Scope(node=node, bucket=bucket, region=region) if self.per else CLUSTER).value
 
-    def find_former_default(self, stored: Stored, active_version: int) -> T | None:
-        """Returns an earlier release's default if that still applies, or else None.
-
-        `active_version` is the version to which the cluster has finished upgrading. The old default applies if the
-        default changed in a later version, and the effective value equals the current default.
-        """
-        if self.former_default is None or self.effective_value(stored) != self.default:
-            return None
-        changed_at, value = self.former_default
-        return value if active_version < changed_at else None
-
     def needed_version(self, text: str) -> int:
         """Returns the lowest active version at which this text may be stored. Unsetting is always allowed."""
-        return self.since if any(value not in self.earlier_behavior for value in self._read(text)) else 0
+        return self.since if text else 0
 
     def resolve(self, stored: Stored, scope: Scope = CLUSTER) -> Layer[T]:
         """Returns the effective value and the level that it comes from."""

@@ -43,9 +43,6 @@ ONE_NODE_WRITES = Setting(
     kind=OneOf({mode.value: mode for mode in Mode}),
     default=Mode.AUTO,
     per=Level.BUCKET,
-    since=gates.ONE_NODE_WRITES,
-    former_default=(gates.ONE_NODE_WRITES, Mode.OFF),
-    earlier_behavior=(Mode.OFF,),
     affects=(
         "Which buckets accept writes while one of two nodes with devices is off, or one of the only node's two "
         "devices. New objects are lost if what is left fails before repair has added their second copy. With on, "

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.policy import AUTO
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, Kind, OrWord
@@ -43,8 +42,6 @@ AUTO_CONVERT = Setting(
     kind=SWITCH,
     default=True,
     per=Level.BUCKET,
-    since=gates.AUTO_CONVERSION,
-    earlier_behavior=(False,),
     affects=(
         "With on, existing objects of auto buckets are converted to gain protection or save space. With off, they are "
         "converted only if too few devices remain."

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 
-from dwd.base import gates
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import SWITCH, Duration, Kind, OrWord, Whole
 from dwd.base.units import DAY_SECONDS
@@ -70,8 +69,6 @@ DIRECTORY_PEOPLE: Setting[bool | None] = Setting(
     name="compliance.directory_people",
     kind=OrWord(SWITCH, "auto"),
     default=None,
-    since=gates.DIRECTORY_PEOPLE,
-    earlier_behavior=(False, None),
     affects=(
         "With on, PCI-DSS and HIPAA take each directory account for one person, whose sessions and keys need no "
         "assignment. auto: on, unless the directory was connected before release 1.5 was finalized."

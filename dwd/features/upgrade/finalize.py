@@ -4,8 +4,8 @@ The cluster stores a number, the active version, that decides which formats and 
 three steps:
 1. It tests the migrations on copies of the data. A failure here changes nothing. The step is skipped if the job is
    forced, or if no rows would change.
-2. It raises the active version to that of the running release. From then on, the earlier release cannot run the
-   cluster.
+2. It gives the settings that nobody chose the defaults of a new store, and raises the active version to that of the
+   running release. From then on, the earlier release cannot run the cluster.
 3. It migrates the metadata rows, at the rate that the argument `rows_per_second` sets.
 
 If an operator replaced the binaries manually, no upgrade was recorded. The job then records one, so that it can be
@@ -29,6 +29,7 @@ from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments_error
+from dwd.features.upgrade.core.stored_defaults import FORMER_DEFAULTS, find_stored_defaults
 from dwd.features.upgrade.core.values import (
     FINALIZE,
     ROLL,
@@ -36,19 +37,17 @@ from dwd.features.upgrade.core.values import (
     Phase,
     Upgrade,
     UpgradeSpec,
-    choose_defaults_version,
 )
 from dwd.features.upgrade.migrations.engine import (
-    LOOK_SECONDS,
     ROWS_PER_SECOND,
     MigrationEngine,
     estimate_migration_seconds,
 )
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
-from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingEdit, SettingsHistory
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.core.migrations import commands
-from dwd.meta.core.versions import AUTOMATIC
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 REHEARSE, RAISE, WALK = "rehearse on copies", "raise the active version", "migrate rows"
@@ -91,6 +90,7 @@ class FinalizeKind:
             series_for_active_version(target).follows,
         }:
             irreversible.append(f"the upgrade from {series_for_active_version(active).name} skips a series")
+        defaults = find_stored_defaults(*await self._read_settings())
         may_lack_supervisor = upgrade is None and self._context.method is Method.SLOTS
         condition = ", but only if the nodes run under `dwd slot run`" if may_lack_supervisor else ""
         return JobPlan(
@@ -98,12 +98,13 @@ class FinalizeKind:
             lines=(
                 f"raise the active version to {target} (release {series_for_active_version(target).name})",
                 *map(_describe_migration, migrations),
-                *(f"keep {edit.key} = {edit.value}" for edit in self._list_edits_to_keep_defaults(upgrade, active)),
+                *map(_describe_new_default, defaults.by_finalization),
                 "daemons of earlier releases can no longer start or join after this",
                 *(() if irreversible else (f"a rollback is still possible after this{condition}",)),
             ),
             warnings=(
                 *(f"no rollback is possible after this: {reason}" for reason in irreversible),
+                *map(_describe_kept_value, defaults.of_unknown_origin),
                 *(("forced: the migrations are not tested on copies first",) if force and rows else ()),
             ),
             estimates=(
@@ -130,16 +131,14 @@ class FinalizeKind:
                 hint = "the dry run changed nothing; run `dwctl upgrade migrations --dry-run` to list all problems"
                 raise SafetyRefused("migration.rehearsal_failed", faults[0], hint=hint)
             return
-        active, job_row = await self._await_automatic_versions(job), await self._context.live_job(job.id)
+        active, job_row = await self._require_ready(), await self._context.live_job(job.id)
         by = job_row.asked_by if job_row else ""
         await self._claim_upgrade(job, details.number)
         if not details.number and active < details.version:
             await self._record_manual_upgrade(job, series_for_active_version(active).name, by)
         try:
             if job.step_name == RAISE:
-                if edits := self._list_edits_to_keep_defaults(await self._store.newest(), active):
-                    reason = f"the default of release {series_for_active_version(active).name}"
-                    await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
+                await self._remove_stored_defaults(job)
                 await self._engine.activate(job, by=by)
             else:
                 await self._engine.migrate_rows(job, by=by, rows_per_second=pace)
@@ -163,18 +162,18 @@ class FinalizeKind:
         """Records in the upgrade that this job was canceled. The phase remains FINALIZING."""
         await self._set_phase(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
-    def _list_edits_to_keep_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
-        """Returns edits that store the current default of each setting whose default is about to change.
+    async def _read_settings(self) -> tuple[Topology, SettingsHistory]:
+        """Returns the stored values and their history. The values are never older than the history."""
+        meta, deadline = self._context.meta, self._context.deadline()
+        history = await meta.read(GetSettingsHistory(), deadline=deadline)
+        return await meta.read(GetTopology(), deadline=deadline), history
 
-        Without them, raising the active version would change the values in effect.
-        """
-        stored = self._context.meta.view.topology()
-        version = choose_defaults_version(upgrade, active)
-        return tuple(
-            SettingEdit(key=setting.key(), value=setting.kind.store(value))
-            for setting in CATALOGUE.values()
-            if (value := setting.find_former_default(stored, version)) is not None
-        )
+    async def _remove_stored_defaults(self, job: RunningJob) -> None:
+        stored, history = await self._read_settings()
+        if names := find_stored_defaults(stored, history).by_finalization:
+            edits = tuple(SettingEdit(key=name, value="") for name in names)
+            reason = "the default of a new store"
+            await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason, expected=history.version))
 
     async def _read_open_upgrade(self) -> Upgrade | None:
         upgrade = await self._store.newest()
@@ -188,17 +187,6 @@ class FinalizeKind:
         active = (await self._engine.ledger(CONTROL_GROUP)).version
         if active < self._engine.newest:
             await self._engine.require_ready()
-        return active
-
-    async def _await_automatic_versions(self, job: RunningJob) -> int:
-        """Waits for the version increases that need no operator, and returns the active version.
-
-        A cluster with data from release 0.1 first raises its version to AUTOMATIC by itself. No upgrade can be recorded
-        until then.
-        """
-        while (active := await self._require_ready()) < AUTOMATIC:
-            await job.report(blocker=f"the active version to rise automatically from {active} to {AUTOMATIC}")
-            await job.wait(LOOK_SECONDS)
         return active
 
     async def _list_unfinished_migrations(self) -> list[MigrationStatus]:
@@ -264,6 +252,15 @@ def _parse_rows_per_second(arguments: Mapping[str, str]) -> int:
 
 def _describe_migration(migration: Description) -> str:
     return f"{migration}: {migration.kind.value}, applies to {', '.join(migration.scopes)}"
+
+
+def _describe_new_default(name: str) -> str:
+    setting = CATALOGUE[name]
+    return f"change {name} from {FORMER_DEFAULTS[name]} to {setting.kind.show(setting.default)}, as in a new store"
+
+
+def _describe_kept_value(name: str) -> str:
+    return f"{name} stays {FORMER_DEFAULTS[name]}; unless you chose that, run `dwctl settings unset {name}`"
 
 
 def _require_upgraded(upgrade: Upgrade) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.frameworks import enabled_frameworks
@@ -34,12 +33,9 @@ TRASH_PERIOD = Setting(
     kind=_Period(),
     default=7 * _DAY_SECONDS,
     per=Level.BUCKET,
-    since=gates.TRASH,
-    former_default=(gates.TRASH, OFF),
-    earlier_behavior=(OFF,),
     affects=(
         "How long deleted and overwritten objects can be restored. A shorter period also drops what is already in "
-        "the trash. It is off in stores from before release 1.5. A bucket under a compliance framework keeps no "
+        "the trash. A bucket under a compliance framework keeps no "
         "trash unless this is set for that bucket."
     ),
 )

@@ -73,7 +73,6 @@ def sound(**changes: Any) -> Facts:
             "readiness",
             "rights",
             "logins",
-            "older_regions",
             "admin_policies",
             "trash_off",
         )
@@ -329,7 +328,6 @@ FIRING = [
         "ann: owns b",
         sound(rights=[ImplicitRight("ann", "owns b", "dwctl bucket set b --owner bob")]),
     ),
-    ("older-region-access", "warning", "us: ignores it", sound(older_regions=[("us", "ignores it")])),
     ("minio-admin-actions", "advice", "only S3 rights", sound(admin_policies=["consoleAdmin"])),
     ("reused-login", "warning", "had the login ann", sound(logins={"ldap-1": "ann"})),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),

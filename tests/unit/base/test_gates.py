@@ -15,9 +15,7 @@ from dwd.base.releases import SERIES, THIS_SERIES
 ROOT = Path(gates.__file__).parents[2]
 NUMBERS = range(SERIES[0].version, THIS_SERIES.version + 2)
 """The numbers that a new gate could have. The versions of formats and protocols are all lower."""
-NAMES = re.compile(
-    r"(\w*_)?(version|since|gate)|active|former_default|version_needed_error|version_newest", re.IGNORECASE
-)
+NAMES = re.compile(r"(\w*_)?(version|since|gate)|active|version_needed_error|version_newest", re.IGNORECASE)
 
 
 def names_a_version(node: ast.AST) -> bool:
@@ -58,7 +56,6 @@ def flatten(*nodes: ast.AST) -> list[ast.AST]:
         "has_version(tx, {})",
         "RollbackCheck(version={})",
         "Setting(since={})",
-        "Setting(former_default=({}, True))",
     ],
 )
 def test_bare_gate_is_found(source: str) -> None:

@@ -18,7 +18,6 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.one_node_writes import (
     ENABLE_COMMAND,
     ONE_NODE_WRITES,
-    Mode,
     Permission,
     has_arbiter,
     judge_one_node_writes,
@@ -84,12 +83,6 @@ def assess(cluster, row):
 )
 def test_setting_never_overrides_a_demand_for_two_copies(policy, settings, expected):
     assert judge_one_node_writes("b", policy, Stored(settings), gates.ONE_NODE_WRITES) is expected
-
-
-def test_upgrade_does_not_weaken_a_bucket_that_allowed_a_fallback():
-    before = gates.ONE_NODE_WRITES - 1
-    assert judge_one_node_writes("b", LENIENT, Stored(), before) is Permission.FORBIDDEN
-    assert ONE_NODE_WRITES.find_former_default(Stored(), before) is Mode.OFF
 
 
 @pytest.mark.parametrize("noticed", [True, False])

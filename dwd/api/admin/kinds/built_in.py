@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds import rollback_checks
 from dwd.api.admin.kinds.declaration import Kind, Replication
+from dwd.api.admin.settings.needed_versions import NEW_SETTINGS
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Resumed, Saved
 
 _HARDWARE = LeftOut("It describes the nodes and devices of the lost cluster.")
@@ -23,7 +23,7 @@ KINDS = (
         title="Cluster settings",
         tables={"settings": Saved("setting")},
         note="Values that fit only one cluster are not restored.",
-        rollback_checks=rollback_checks.NEW_SETTINGS,
+        rollback_checks=(NEW_SETTINGS,),
         handler="dwd.api.admin.kinds.settings:SettingHandler",
         after=("remotes",),
     ),
@@ -34,7 +34,6 @@ KINDS = (
         records={"vault.login": DERIVED},
         note="Backups and other regions get neither key material nor Vault's credentials.",
         replication=Replication.ALL_REGIONS,
-        rollback_checks=(rollback_checks.KEY_IN_VAULT, rollback_checks.AUTH_MOUNT),
         handler="dwd.api.admin.kinds.named_keys:NamedKeyHandler",
     ),
     Kind(
@@ -42,14 +41,6 @@ KINDS = (
         title="IAM policies",
         tables={"iam": Saved("IAM entity")},
         replication=Replication.ALL_REGIONS,
-        rollback_checks=(
-            rollback_checks.MINIO_STAND_IN,
-            rollback_checks.IAM_IN_USE,
-            rollback_checks.EXTENDED_POLICY,
-            rollback_checks.POLICY_WITH_LOGIN,
-            rollback_checks.POLICY_WITH_LISTENING,
-            rollback_checks.IAM_DETAILS,
-        ),
         handler="dwd.api.admin.kinds.iam:PolicyHandler",
     ),
     Kind(
@@ -68,7 +59,6 @@ KINDS = (
                 "enable single sign-on again: `dwctl oidc sign-on` or `dwctl ldap sign-on`",
             )
         },
-        rollback_checks=(rollback_checks.CLIENT_SECRET, rollback_checks.SECOND_FACTOR),
         handler="dwd.api.admin.kinds.providers:SignOnHandler",
         after=("providers",),
     ),
@@ -92,7 +82,6 @@ KINDS = (
         name="users",
         title="Users",
         tables={"users": Saved("user")},
-        rollback_checks=(rollback_checks.REUSED_NAME,),
         replication=Replication.ALL_REGIONS,
         handler="dwd.api.admin.kinds.users:UserHandler",
         after=("groups", "roles"),
@@ -121,11 +110,6 @@ KINDS = (
         name="buckets",
         handler="dwd.features.apply.buckets.handler:BucketHandler",
         title="Buckets",
-        rollback_checks=(
-            rollback_checks.TRANSFERRED_ACLS,
-            rollback_checks.ACCOUNT_DENIAL,
-            rollback_checks.OWNED_BY_PERSON,
-        ),
         tables={"buckets": Saved("bucket"), "bucket_documents": Saved("bucket configuration")},
         note="Notifications are not replicated. They, lifecycle rules and access logs are restored on connect.",
         replication=Replication.ALL_REGIONS,
@@ -147,21 +131,18 @@ KINDS = (
     Kind(
         name="deleted_buckets",
         records=dict.fromkeys(("trash.bucket", "trash.configuration"), LeftOut("Backups omit the trash.")),
-        rollback_checks=(rollback_checks.TRASH,),
     ),
     Kind(name="tokens", title="API tokens", tables={"api_tokens": Saved("API token")}),
     Kind(
         name="revoked_links",
         title="Revoked links",
         records={"share.revoked": Saved("revoked link")},
-        rollback_checks=(rollback_checks.REVOKED_LINK,),
     ),
     Kind(
         name="revoked_sessions",
         title="Revoked sessions",
         stored_with="replicated_records",
         replication=Replication.ALL_REGIONS,
-        rollback_checks=(rollback_checks.REVOKED_SESSION,),
     ),
     Kind(
         name="operators",

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState
 from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.releases import THIS_SERIES
 from dwd.base.settings.keys import split_key
 from dwd.meta.core.command_versions import version_needed_error
 
@@ -20,3 +22,17 @@ def require_supported(edits: Mapping[str, str], active_version: int) -> None:
     for key, text in edits.items():
         if active_version < (needed := find_needed_version(key, text)):
             raise version_needed_error(split_key(key)[0], needed)
+
+
+async def _list_new_settings(state: StoredState) -> list[str]:
+    rows = state.meta.view.topology().settings
+    return sorted({split_key(row.name)[0] for row in rows if find_needed_version(row.name, row.value)})
+
+
+NEW_SETTINGS = RollbackCheck(
+    version=THIS_SERIES.version,
+    when="a value for a newer setting",
+    find=_list_new_settings,
+    message=f"release {THIS_SERIES.follows} would ignore the settings {{}}",
+    hint="remove their values with `dwctl settings unset`, also for single nodes, buckets and regions",
+)

@@ -45,7 +45,6 @@ YEARLY_BUDGET = Setting(
     kind=OrWord(Size(least=TIB, most=10_000 * TIB), "unlimited"),
     default=160 * TIB,
     per=Level.NODE,
-    since=gates.SCRUB_LIMITS,
     affects=(
         "The most that scheduled scrubs read from one rotating disk in a year. The default period is lengthened to "
         "fit, up to a year. It does not apply where `scrub.period` is set."
@@ -57,7 +56,6 @@ WINDOW = Setting(
     kind=OrWord(TimeOfDay(), "always"),
     default=None,
     per=Level.NODE,
-    since=gates.SCRUB_LIMITS,
     affects="Scheduled scrubs read only during this time of day, and faster to make up for it. It applies immediately.",
 )
 LIMITS_VERSION = gates.SCRUB_LIMITS

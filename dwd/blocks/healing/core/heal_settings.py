@@ -1,6 +1,5 @@
 """The cluster settings that control healing, which is the repair and rebalancing of blocks."""
 
-from dwd.base import gates
 from dwd.base.settings.declaration import Level, Setting
 from dwd.base.settings.kinds import Duration, OneOf, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, TIB
@@ -19,7 +18,6 @@ DEADLINE = Setting(
     name="heal.deadline",
     kind=Duration(least=HOUR_SECONDS, most=365 * DAY_SECONDS),
     default=DAY_SECONDS,
-    since=gates.REBUILD_DEADLINE,
     affects=(
         "How long the rebuild of full devices may take under client load. Repair never slows down for clients below "
         "the rate that this requires. It does not apply to scrubs, to rebalancing while no device is lost, or under a "
@@ -38,8 +36,6 @@ FULLY_REDUNDANT = Setting(
     name="heal.fully_redundant",
     kind=OneOf({meaning: meaning for meaning in ("auto", "repaired", "protected")}),
     default="auto",
-    since=gates.REDUNDANCY_MEANING,
-    earlier_behavior=("repaired", "protected"),
     affects=(
         "Meaning of `fully_redundant` in the cluster status. repaired: no block awaits repair, as in dwd 1.1. "
         "protected: in addition, nothing has only one copy. auto: protected, but repaired for a runbook that waits "

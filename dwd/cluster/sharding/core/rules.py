@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.policy import Tier
 from dwd.base.settings.declaration import AnySetting, Setting
@@ -79,7 +78,6 @@ DATABASE_BYTES = Setting(
     name="shards.split_database_bytes",
     kind=Size(least=MIB, most=KIB**5),
     default=2 * GIB,
-    since=gates.SPLIT_BY_DATABASE_SIZE,
     affects=f"Threshold for the size of one shard's database, which a node that catches up must copy. {_SCALED}",
 )
 MINIMUM_GAP = Setting(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.settings.declaration import Setting, Values
 from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, MIB, TIB
@@ -51,7 +50,6 @@ QUOTA: Setting[int | None] = Setting(
     name="audit.quota",
     kind=OrWord(Size(least=MIB, most=64 * TIB), "auto"),
     default=None,
-    since=gates.AUDIT_QUOTA,
     affects=(
         "Maximum size of the audit log database on each voter; `auto` is half of the data disk. At 80 %, "
         "anonymous and presigned requests to audited buckets are rejected. At 100 %, all access to their objects "

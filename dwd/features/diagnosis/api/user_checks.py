@@ -5,24 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 
-from dwd.api.admin.kinds.rollback_checks import (
-    ACCOUNT_DENIAL,
-    OWNED_BY_PERSON,
-    POLICY_WITH_LISTENING,
-    POLICY_WITH_LOGIN,
-    REUSED_NAME,
-)
-from dwd.base.clock import Clock
-from dwd.base.frozen import frozen
-from dwd.base.limits import CALL_SECONDS
-from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts
-from dwd.meta.client import MetaClient
 from dwd.meta.core.control.iam.details import INLINE
 from dwd.meta.core.control.iam.entities import Entity, is_ldap_user
-from dwd.net.keys.keyring import Keyring
 from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.implicit_rights import ImplicitRight, find_implicit_rights
@@ -30,20 +17,8 @@ from dwd.objects.iam.logins import WITHHELD, read_login
 from dwd.objects.iam.policies import read_policy_document
 from dwd.objects.iam.stored_policies import read_stored_policies
 
-RIGHTS, LOGINS, OLDER_REGIONS = "rights", "logins", "older_regions"
+RIGHTS, LOGINS = "rights", "logins"
 ADMIN_POLICIES = "admin_policies"
-
-
-@frozen
-class _State:
-    """What a rollback check reads."""
-
-    meta: MetaClient
-    ring: Keyring
-    clock: Clock
-
-    def deadline(self) -> float:
-        return self.clock.monotonic() + CALL_SECONDS
 
 
 async def _gather_rights(context: FeatureContext) -> list[ImplicitRight]:
@@ -71,33 +46,6 @@ async def _gather_withheld_logins(context: FeatureContext) -> dict[str, str]:
     if users and [name async for _, name, policy in read_stored_policies(view) if LDAP_USERNAME in policy.keys]:
         return {user: read_login(view, user) for user in users}
     return {}
-
-
-async def _gather_older_regions(context: FeatureContext) -> list[tuple[str, str]]:
-    """Returns each region that may not enforce a replicated access rule, with what happens there."""
-    meta, gaps = context.meta, list[tuple[str, str]]()
-    if (federation := meta.view.federation()) is None:
-        return gaps
-    from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
-
-    state = _State(meta=meta, ring=context.keyring(), clock=context.clock)
-    links = context.regions.links
-    for rule in (ACCOUNT_DENIAL, REUSED_NAME, OWNED_BY_PERSON, POLICY_WITH_LOGIN, POLICY_WITH_LISTENING):
-        if names := await rule.find(state):
-            older = await list_older_regions(meta, links, federation, rule.version, deadline=context.deadline())
-            gaps += [(region, rule.message.format(join_first_few(names))) for region in older]
-    return gaps
-
-
-@check(
-    "older-region-access",
-    "A region may not enforce some access rules",
-    "Users and policies replicate to every region, but each region applies them as its own release does.",
-    OLDER_REGIONS,
-)
-def check_older_regions(facts: Facts) -> Iterator[DoctorFinding]:
-    for region, gap in facts.of_features.get(OLDER_REGIONS, ()):
-        yield warning(f"region {region}", gap, "dwctl upgrade finalize # in that region, after upgrading it")
 
 
 @check(
@@ -135,12 +83,11 @@ def check_admin_policies(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 CHECKS = FeatureChecks(
-    checks=(check_implicit_rights, check_reused_logins, check_older_regions, check_admin_policies),
+    checks=(check_implicit_rights, check_reused_logins, check_admin_policies),
     after="policy-keys",
     sources={
         RIGHTS: _gather_rights,
         LOGINS: _gather_withheld_logins,
-        OLDER_REGIONS: _gather_older_regions,
         ADMIN_POLICIES: _gather_admin_policies,
     },
 )

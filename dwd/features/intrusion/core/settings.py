@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from dwd.base import gates
 from dwd.base.formats.compliance import Framework
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting, Setting, Stored
@@ -37,8 +36,6 @@ STRICT_LOCKOUT = Setting(
     name="security.strict_lockout",
     kind=SWITCH,
     default=False,
-    since=gates.SHORT_LOCKOUTS,
-    earlier_behavior=(True,),
     affects=(
         "Lets failed sign-ins lock out generated keys, tokens and valid presigned URLs too, for the whole "
         "`security.lockout_time`. Lockouts are also strict under PCI-DSS, with `security.lock_familiar`, and if you "

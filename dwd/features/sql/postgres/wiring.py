@@ -14,7 +14,6 @@ from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import UNKNOWN_TOKEN, Authenticator, ControlTokens, Tokens
 from dwd.base.clock import Clock
 from dwd.base.errors import Unauthenticated
-from dwd.base.ids import CONTROL_GROUP
 from dwd.features.context import FeatureContext
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.ports import Requester
@@ -25,9 +24,7 @@ from dwd.features.sql.postgres.sign_in import wrong_password_error
 from dwd.features.sql.rest.callers import token_requester
 from dwd.features.sql.service.settings import choose_dialect
 from dwd.features.sql.wiring import query_service
-from dwd.features.upgrade.core.values import UPGRADES, Upgrade, choose_defaults_version
 from dwd.meta.core.control.state import Part
-from dwd.meta.records import Records
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import SavedCertificates, load_listener_tls
 from dwd.net.keys.api_tokens import PREFIX
@@ -114,7 +111,7 @@ async def serve_postgres(context: FeatureContext) -> AsyncIterator[None]:
         connections_max=context.get(FdBudget).sql,
         idle_seconds=section.idle_minutes * 60.0,
         infer_parameter_types=section.infer_parameter_types,
-        choose_dialect=lambda: choose_dialect(meta.view.topology(), _find_defaults_version(context)),
+        choose_dialect=lambda: choose_dialect(meta.view.topology()),
     )
     server = PostgresServer(session_context, context.middleware, options)
     async with AsyncExitStack() as stack:
@@ -122,11 +119,6 @@ async def serve_postgres(context: FeatureContext) -> AsyncIterator[None]:
         stack.push_async_callback(lambda: server.stop(context.drain_seconds()))
         await server.start()
         yield
-
-
-def _find_defaults_version(context: FeatureContext) -> int:
-    upgrades = Records(UPGRADES, Upgrade, meta=context.meta, clock=context.clock).read_local(context.meta.view)
-    return choose_defaults_version(upgrades[-1].value if upgrades else None, context.meta.version(CONTROL_GROUP))
 
 
 def _revoked_error(access_key: str) -> Unauthenticated:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from enum import StrEnum
 
-from dwd.base import gates
 from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import AnySetting, Level, Setting, Stored
 from dwd.base.settings.keys import Scope
@@ -140,13 +139,9 @@ POSTGRES_DIALECT: Setting[Dialect | None] = Setting(
     name="sql.postgres_dialect",
     kind=OrWord(OneOf({dialect.value: dialect for dialect in Dialect}), "auto"),
     default=None,
-    former_default=(gates.POSTGRES_DIALECT, Dialect.DUCKDB),
-    since=gates.DIALECT_CHOICE,
-    earlier_behavior=(Dialect.DUCKDB, Dialect.POSTGRES),
     affects=(
         "Dialect of new sessions on the PostgreSQL port. postgres: 7 / 2 is 3. duckdb: it is 3.5, columns have "
-        "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: postgres, but duckdb if the cluster "
-        "predates 1.2 and recorded no upgrade to it. Finalizing then sets duckdb."
+        "DuckDB's names, and untyped parameters are text. auto: postgres."
     ),
 )
 SETTINGS: tuple[AnySetting, ...] = (
@@ -194,7 +189,6 @@ def choose_slots(stored: Stored, node: NodeId, spare_bytes: int | None) -> int:
     return max(1, min(slots.value, fitting))
 
 
-def choose_dialect(stored: Stored, active_version: int) -> Dialect:
+def choose_dialect(stored: Stored) -> Dialect:
     """Returns the dialect in which a session on the PostgreSQL port begins."""
-    former = POSTGRES_DIALECT.find_former_default(stored, active_version)
-    return former or POSTGRES_DIALECT.effective_value(stored) or Dialect.POSTGRES
+    return POSTGRES_DIALECT.effective_value(stored) or Dialect.POSTGRES

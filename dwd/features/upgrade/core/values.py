@@ -14,7 +14,7 @@ from dataclasses import field, replace
 from enum import StrEnum
 
 from dwd.base.frozen import frozen
-from dwd.base.releases import SERIES, THIS_SERIES, Release
+from dwd.base.releases import Release
 
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
@@ -211,18 +211,3 @@ class NodeUpgrade:
         """Returns a copy that is in `stage` and records how long the previous stage took."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)
-
-
-def choose_defaults_version(newest: Upgrade | None, active: int) -> int:
-    """Returns the cluster version whose default setting values apply. This is normally the active version.
-
-    The version of the newest upgrade's target release applies instead if all of these are true:
-
-    * Every node has completed that upgrade, but it is not yet finalized.
-    * The target's version is higher than the active version.
-    * The target's major and minor version differ from those of this binary.
-    """
-    if newest is None or newest.phase not in {Phase.UPGRADED, Phase.FINALIZING}:
-        return active
-    target = Release.parse(newest.order.target).series
-    return max([active, *(series.version for series in SERIES if series.name == target and series != THIS_SERIES)])

@@ -1,6 +1,5 @@
 """The cluster setting that limits what readiness trials cost."""
 
-from dwd.base import gates
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import Whole
 
@@ -8,7 +7,6 @@ TRIAL_BUDGET = Setting(
     name="regions.trial_budget",
     kind=Whole(least=0, most=10**7, unit="requests"),
     default=3_000,
-    since=gates.READINESS_TRIALS,
     affects=(
         "How many requests an hour this region may send to remote tiers and Vault, to try whether it could take over "
         "from another region. Repeats of recent successes use at most half. What cannot be tried within the budget "

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from unittest.mock import AsyncMock
-
 import pytest
 
 from dwd.api.admin import users
-from dwd.api.admin.kinds.rollback_checks import IAM_DETAILS
 from dwd.api.console.sessions import SESSIONS_PER_PERSON_MAX
 from dwd.api.console.user_site import sessions
 from dwd.api.console.user_site.sessions import Login, UserSessions
@@ -19,7 +15,6 @@ from dwd.objects.authentication import Credential
 from dwd.objects.iam import child_keys
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.values import Caller
-from dwd.regions.failover import lag_limit
 from tests.support.fakes.iam import OK, Client, Later, iam_world
 
 
@@ -65,16 +60,3 @@ async def test_child_key_is_not_revived_by_a_new_key_with_its_parents_id(tmp_pat
         monkeypatch.setattr(context.meta, "version", lambda _: 20)
         with pytest.raises(DwError, match="from another key"):
             await users.create_access_key(context, "owner", parent=reference)
-
-
-async def test_child_key_never_meets_a_release_that_ignores_its_parent(tmp_path, monkeypatch):
-    async with iam_world(tmp_path) as world:
-        context, parent = world.context, await world.key("owner")
-        context.regions = SimpleNamespace(links=None)
-        with monkeypatch.context() as patch:
-            patch.setattr(context.meta.view, "federation", lambda: True)
-            patch.setattr(lag_limit, "list_older_regions", AsyncMock(return_value=["us"]))
-            with pytest.raises(DwError, match="not finalized in us"):
-                await users.create_access_key(context, "owner", parent=f":{parent.key}")
-        child = await users.create_access_key(context, "owner", parent=f":{parent.key}")
-        assert child.id in str(await IAM_DETAILS.find(context))

@@ -6,7 +6,6 @@ import asyncio
 import json
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 from urllib.parse import unquote
 
@@ -15,7 +14,6 @@ from botocore.exceptions import ClientError
 from botocore.handlers import json_decode_policies
 
 from dwd.api.admin.iam import put_entity
-from dwd.api.admin.kinds.rollback_checks import IAM_DETAILS
 from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
 from dwd.api.s3.core.access_lists import read_acl_headers
@@ -147,7 +145,6 @@ async def test_inline_policies_and_default_versions_decide_access(world: World, 
     await iam.put_group_policy(GroupName="G", PolicyName="p", PolicyDocument=policy(("Deny", "*", "one/*")))
     assert [await ann.get("one/a/k"), await ann.get("two/a/k")] == [DENIED, OK]
     assert [await iam.delete_user(UserName=name), await iam.delete_policy(PolicyArn=arn)] == ["DeleteConflict"] * 2
-    assert "group G" in await IAM_DETAILS.find(SimpleNamespace(meta=world.context.meta))
 
 
 async def test_conditions_see_the_tags_and_path_of_the_caller(world: World, iam: Iam) -> None:

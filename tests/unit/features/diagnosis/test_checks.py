@@ -52,7 +52,6 @@ QUIET = [
     ("later-changes", DOWN),
     ("failover-not-ready", sound(readiness=())),
     ("implicit-rights", sound(rights=[])),
-    ("older-region-access", sound(older_regions=[])),
     ("minio-admin-actions", sound(admin_policies=[])),
     ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),

@@ -38,6 +38,12 @@ BOTH = Installation(active=OLD, installed=(OLD, NEW), running=True)
 ROOMY = Disk(path="/data", holds_log=True, free=50 * GIB, total=100 * GIB)
 
 
+@pytest.fixture(autouse=True)
+def early_series(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keeps these tests independent of the releases that exist. To the checks, 2.0 is a release of the future."""
+    monkeypatch.setattr(preflight, "SERIES", (FIRST, SECOND, Series(name="1.3", follows="1.2", version=20)))
+
+
 def outcome(finding: PreflightResult) -> str:
     return "passed" if finding.passed else "waivable" if finding.waivable else "blocks"
 

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.api.admin.kinds.iam import PolicyEntry
-from dwd.api.admin.kinds.rollback_checks import ACCOUNT_DENIAL, REUSED_NAME
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.work import run_to_completion
-from dwd.features.diagnosis.api.user_checks import CHECKS, OLDER_REGIONS
 from dwd.meta.core.control.commands import DeleteUser
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.document import read_new_policy, read_policy
@@ -160,20 +156,3 @@ async def test_account_can_be_denied_and_expected_as_owner_but_gains_nothing(wor
         assert [await put_policy(NO_READ, name, "NotPrincipal"), await owner.get("one/a/k")] == [OK, DENIED]
         assert [await put_policy(READ, name), await ann.get("one/a/k")] == [OK, DENIED]
     assert await put_policy(NO_READ, "arn:aws:iam::123456789012:root") == "MalformedPolicy"
-
-
-@pytest.mark.slow
-async def test_rules_that_release_1_4_ignores_are_found(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    owner, _ = await world.key("owner"), await world.user("ann")
-    await replace_user(world, "ann")
-    assert [await rule.find(world.context) for rule in (ACCOUNT_DENIAL, REUSED_NAME)] == [[], []]
-    await owner.call("delete_bucket_ownership_controls", Bucket="two")
-    await owner.call("put_bucket_policy", Bucket="one", Policy=policy(NO_READ, Principal={"AWS": ACCOUNT}))
-    assert [await rule.find(world.context) for rule in (ACCOUNT_DENIAL, REUSED_NAME)] == [["one"], ["ann"]]
-
-    await world.admin("SetUser", name="ann", enabled=False)
-    world.context.regions = SimpleNamespace(links=None)
-    with monkeypatch.context() as patch:
-        patch.setattr("dwd.regions.failover.lag_limit.list_older_regions", AsyncMock(return_value=["us"]))
-        patch.setattr(world.context.meta.view, "federation", object)
-        assert await CHECKS.sources[OLDER_REGIONS](world.context) == [("us", ACCOUNT_DENIAL.message.format("one"))]

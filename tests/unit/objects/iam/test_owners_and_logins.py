@@ -5,7 +5,6 @@ import uuid
 import pytest
 
 from dwd.api.admin import bucket_owner, iam
-from dwd.api.admin.kinds import rollback_checks
 from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
@@ -83,7 +82,6 @@ async def test_new_owner_takes_over_objects_and_acl_grants(world):
         assert await probe(cat) == [OK, OK, DENIED, DENIED]
         assert (await owner.call("get_object_acl", Bucket="mine", Key="shared"))["Owner"]["ID"] == name
     assert await ann.code("put_object_acl", Bucket="mine", Key="plain", GrantRead="id=bob") == "InvalidArgument"
-    assert await rollback_checks.TRANSFERRED_ACLS.find(world.context) == ["mine"]
     for bucket, name in (("mine", "nobody"), ("mine", ""), ("absent", "bob")):
         with pytest.raises(NotFound):
             await world.admin("SetBucketOwner", bucket=bucket, owner=name)

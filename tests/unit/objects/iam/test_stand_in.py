@@ -10,7 +10,6 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwd.api.admin.access_review import ANONYMOUS, AccessReview
-from dwd.api.admin.kinds.rollback_checks import MINIO_STAND_IN
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_policies import describe_differences
 from dwd.base.work import run_to_completion
@@ -60,7 +59,6 @@ async def test_every_kind_of_policy_has_the_meaning_of_its_store(tmp_path: Path,
         assert await ann.put("one/k") == in_minio
         assert (await root.call("get_bucket_policy", Bucket="one"))["Policy"] == PUBLIC
         assert (await world.admin("GetIamPolicy", name="ann")).document == ALL_OF_ONE
-        assert bool(await MINIO_STAND_IN.find(world.context)) == stands_in
 
         review, view, kinds = AccessReview(world.context), world.node.meta.view, []
         rules = await review.rules.load_rules(view.bucket("one"))

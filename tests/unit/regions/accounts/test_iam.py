@@ -11,7 +11,6 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 import pytest
 
 from dwd.api.admin import deleted_keys, users
-from dwd.api.admin.kinds import rollback_checks
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.console.user_site import keys as own_keys
@@ -338,11 +337,3 @@ async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(re
     )
     with pytest.raises(SafetyRefused, match="revoked sessions"):
         await eu.context.regions.enrolment.admit("token", older)
-
-    find_obstacles = rollback_checks.REVOKED_SESSION.find
-    (sealing,) = await find_obstacles(us.context)
-    us.clock.seconds = 13 * 3_600
-    assert not await find_obstacles(us.context)
-    await users.set_access_key(eu.context, sealing, enabled=False)
-    await eu.context.meta.refresh_view(deadline=soon())
-    assert not await find_obstacles(eu.context)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.api.admin.kinds.settings import SettingHandler
-from dwd.base import gates
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.releases import PREVIOUS_SERIES
 from dwd.features.compliance.enforcement.floors import FLOORS
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.commands import SetSetting
@@ -19,7 +21,17 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
 from tests.unit.api.admin.settings.desk import opened
 
-BEFORE = gates.REBUILD_DEADLINE - 1
+BEFORE = PREVIOUS_SERIES.version
+
+
+@pytest.fixture
+def new_settings(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Pretends that this release added three settings."""
+    for name in ("heal.deadline", "approvals.delay", "scrub.window"):
+        monkeypatch.setitem(CATALOGUE, name, replace(CATALOGUE[name], since=BEFORE + 1))
+
+
+pytestmark = pytest.mark.usefixtures("new_settings")
 
 
 async def test_new_settings_are_refused_until_finalizing(tmp_path: Path) -> None:
@@ -56,24 +68,16 @@ async def test_value_that_was_stored_too_early_can_be_unset_but_not_brought_back
             await desk.roll_back()
 
 
-async def test_operator_can_opt_out_of_new_behavior_before_finalizing(tmp_path: Path) -> None:
-    async with opened(tmp_path, version=gates.AUTO_CONVERSION - 1) as desk:
-        await desk.set("blocks.auto_convert", "off")
-        with pytest.raises(Conflict, match="auto_convert requires"):
-            await desk.set("blocks.auto_convert", "on")
-        assert await desk.get("blocks.auto_convert") == ("off", "cluster")
-
-
-@pytest.mark.parametrize(("name", "harmless"), [("heal.deadline", ""), ("approvals.delay", "off")])
-async def test_new_setting_blocks_the_rollback_of_an_upgrade(tmp_path: Path, name: str, harmless: str) -> None:
+async def test_new_setting_blocks_the_rollback_of_an_upgrade(tmp_path: Path) -> None:
+    name = "heal.deadline"
     async with object_node(tmp_path) as node:
         context = admin_context(node)
         guard = RollbackGuard(AsyncMock(), context)
         await context.meta.control(SetSetting(name=name, value="2d"), deadline=soon())
         await guard.way_back(BEFORE + 1)
-        with pytest.raises(SafetyRefused, match=f"before 1.4 would ignore the settings {name}"):
+        with pytest.raises(SafetyRefused, match=f"{PREVIOUS_SERIES.name} would ignore the settings {name}"):
             await guard.way_back(BEFORE)
-        await context.meta.control(SetSetting(name=name, value=harmless), deadline=soon())
+        await context.meta.control(SetSetting(name=name, value=""), deadline=soon())
         await guard.way_back(BEFORE)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,15 +13,17 @@ from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
 from dwd.base.releases import THIS, series_for_active_version
+from dwd.features.upgrade.core.stored_defaults import FORMER_DEFAULTS, find_stored_defaults
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
 from dwd.features.upgrade.migrations.engine import BATCH_ROWS, BATCH_ROWS_MAX, OVERLOADED_SECONDS
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
 from dwd.features.upgrade.migrations.status import State
 from dwd.meta.core.control.commands import AskJob, BeginResharding, EndResharding, SetSetting
 from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, JobWish
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit, SettingsHistory
 from dwd.meta.core.migrations.commands import FAILED, IRREVERSIBLE, MigrateRows, SetVersion
 from dwd.meta.core.shard.commands import DeleteObject
-from dwd.meta.core.versions import AUTOMATIC, NEWEST
+from dwd.meta.core.versions import NEWEST
 from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, POISON_BYTES, POISONED, binary
 from tests.support.fakes.job_cluster import JobCluster, JobNode
@@ -95,13 +98,27 @@ async def test_plan_says_what_a_rollback_needs_when_the_upgrade_was_made_by_hand
 
 
 @virtually
-async def test_job_waits_when_the_groups_still_rise_by_themselves() -> None:
-    world = started(phase=None, objects=0, version=AUTOMATIC - 2)
-    job = await begun(world)
-    await asyncio.sleep(5)
-    assert world.versions() == {AUTOMATIC - 2}
-    world.send(CONTROL_GROUP, SetVersion(version=AUTOMATIC - 1), SetVersion(version=AUTOMATIC))
-    assert ((await world.cluster.over(job)).state, world.versions()) == (JobState.DONE, {NEXT})
+async def test_finalizing_removes_only_the_defaults_that_an_earlier_finalization_stored() -> None:
+    world = started(objects=0)
+    stored = tuple(SettingEdit(key=name, value=text) for name, text in FORMER_DEFAULTS.items() if "sql" not in name)
+    world.send(
+        CONTROL_GROUP,
+        SetSetting(name="sql.postgres_dialect", value="duckdb"),
+        ChangeSettings(edits=stored, by=FINALIZE),
+        ChangeSettings(edits=(SettingEdit(key="blocks.one_node_writes", value="on"),), by="ann"),
+        ChangeSettings(edits=(SettingEdit(key="blocks.one_node_writes", value="off"),), by="ann"),
+    )
+    changes = [line for line in (await planned(world)).lines if "new store" in line]
+    assert changes == ["change trash.period from off to 7d, as in a new store"]
+    assert (await ended(world)).state is JobState.DONE
+    settings = world.cluster.nodes[NodeId(1)].view.topology()
+    assert [settings.setting(name) for name in FORMER_DEFAULTS] == ["off", "duckdb", ""]
+
+
+def test_value_is_kept_when_the_history_no_longer_says_who_set_it() -> None:
+    stored = SimpleNamespace(setting=FORMER_DEFAULTS.get)
+    found = find_stored_defaults(stored, SettingsHistory(version=2_000))
+    assert (found.by_finalization, found.of_unknown_origin) == ((), tuple(FORMER_DEFAULTS))
 
 
 @virtually
