@@ -1,7 +1,6 @@
 """Reads user-supplied files and standard input for dwd and dwctl.
 
-`tools/tidy.py` checks that no other module reads such input. Text may be UTF-8, UTF-16 or UTF-32, with or without a
-byte order mark. A code page is never guessed, because a wrong guess would silently change a name or a password.
+`tools/tidy.py` checks that no other module reads such input. `decoding` turns its bytes into text.
 
 Every function raises OSError. Its `strerror` says what is wrong and what to do, and quotes neither the content nor the
 path. Callers add their own error code.
@@ -9,16 +8,17 @@ path. Callers add their own error code.
 
 from __future__ import annotations
 
-import codecs
 import errno
 import io
 import re
 import sys
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
+from dwd.base.decoding import UndecodableText, choose_encoding, count_line_ends, decode_chunks
 from dwd.base.units import MIB, format_bytes
 
 STANDARD_INPUT = "-"
@@ -26,13 +26,6 @@ BYTES_MAX = MIB
 _BYTE_ORDER_MARK = "\ufeff"
 _END_OF_FILE = "\x1a"
 """The Ctrl-Z character, which the Windows `copy` command appends to files."""
-_ENCODINGS = (
-    ("utf-32-le", codecs.BOM_UTF32_LE, [True, False, False, False]),
-    ("utf-32-be", codecs.BOM_UTF32_BE, [False, False, False, True]),
-    ("utf-16-le", codecs.BOM_UTF16_LE, [True, False, True, False]),
-    ("utf-16-be", codecs.BOM_UTF16_BE, [False, True, False, True]),
-)
-"""Each encoding's name, its byte order mark, and which of the first four bytes are nonzero for ASCII text."""
 _CREDENTIALS = re.compile(
     r"""secret[ \xa0]access[ \xa0]key|access[ \xa0]key[ \xa0]id
     | (?:^|["',;\s])(?:aws_?)?(?:secret[ _]?(?:access_?)?key|access[ _]?key(?:_?id)?)["']?[ ]*[=:,;\t]
@@ -59,21 +52,14 @@ def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
 
 
 def iter_text(source: Source) -> Iterator[str]:
-    """Yields the text of a file of any size in pieces, with Unix line ends. A byte order mark is left in."""
+    """Yields the text of a file of any size in pieces, with Unix line ends."""
     with _open_source(source) as stream:
-        content = stream.read(BYTES_MAX)
-        encoding, line = _detect_encoding(content), 1
-        decoder = io.IncrementalNewlineDecoder(codecs.getincrementaldecoder(encoding)(), translate=True)
-        while True:
-            try:
-                text = decoder.decode(content, final=not content)
-            except UnicodeDecodeError as error:
-                line += _normalize_newlines(error.object[: error.start].decode(encoding, "ignore")).count("\n")
-                raise _make_encoding_error(line, encoding) from None
-            yield text
-            if not content:
-                return
-            content, line = stream.read(BYTES_MAX), line + text.count("\n")
+        newlines = io.IncrementalNewlineDecoder(None, translate=True)
+        try:
+            yield from map(newlines.decode, decode_chunks(iter(partial(stream.read, BYTES_MAX), b"")))
+        except UndecodableText as error:
+            raise _make_encoding_error(error) from None
+        yield newlines.decode("", final=True)
 
 
 def read_keys(source: Source, *, required: bool = False) -> bytes:
@@ -83,7 +69,7 @@ def read_keys(source: Source, *, required: bool = False) -> bytes:
     an error, so that it is not mistaken for having no key.
     """
     content = read_bytes(source, bytes_max=4 * BYTES_MAX)
-    text = content.decode(_detect_encoding(content), "ignore")
+    text = content.decode(choose_encoding(content), "ignore")
     text = _normalize_newlines(text.translate(dict.fromkeys(map(ord, f"{_BYTE_ORDER_MARK}{_END_OF_FILE}\0\ufffd"))))
     if required and not text.strip():
         raise OSError(errno.ENODATA, "the file is empty")
@@ -103,7 +89,7 @@ def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str
     else:
         with _open_source(source) as stream:
             content = stream.readline(BYTES_MAX + 1)
-            if _detect_encoding(content) != "utf-8":  # there the byte of a line end is only a part of a character
+            if not choose_encoding(content).startswith("utf-8"):  # there a line end has several bytes
                 content += stream.read(BYTES_MAX)
             rest = stream.read(BYTES_MAX) if source != STANDARD_INPUT and stream.seekable() else b""
         text = _normalize_newlines(decode(_check_size(content, BYTES_MAX)))
@@ -122,18 +108,17 @@ def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str
 
 def decode(content: bytes) -> str:
     """Returns the text without its byte order mark. Line ends stay as they are."""
-    encoding = _detect_encoding(content)
     try:
-        valid_text, nul, _ = content.decode(encoding).partition("\0")
-        if not nul:
-            return valid_text.lstrip(_BYTE_ORDER_MARK).removesuffix(_END_OF_FILE)
-    except UnicodeDecodeError as error:
-        valid_text = content[: error.start].decode(encoding)
-    raise _make_encoding_error(_normalize_newlines(valid_text).count("\n") + 1, encoding)
+        text, nul, _ = "".join(decode_chunks([content])).partition("\0")
+    except UndecodableText as error:
+        raise _make_encoding_error(error) from None
+    if nul:
+        raise _make_encoding_error(UndecodableText(count_line_ends(text) + 1, choose_encoding(content)))
+    return text.lstrip(_BYTE_ORDER_MARK).removesuffix(_END_OF_FILE)
 
 
-def _make_encoding_error(line: int, encoding: str) -> OSError:
-    return OSError(errno.EILSEQ, f"line {line} is not valid {encoding[:6].upper()}; save the file as UTF-8")
+def _make_encoding_error(error: UndecodableText) -> OSError:
+    return OSError(errno.EILSEQ, f"{error}; save the file as UTF-8")
 
 
 def _open_source(source: Source) -> AbstractContextManager[BinaryIO]:
@@ -147,11 +132,6 @@ def _open_source(source: Source) -> AbstractContextManager[BinaryIO]:
     if not hasattr(sys.stdin, "buffer"):
         raise OSError(errno.EBADF, "standard input is closed")
     return nullcontext(sys.stdin.buffer)
-
-
-def _detect_encoding(content: bytes) -> str:
-    start = [bool(byte) for byte in content[:4]]
-    return next((name for name, mark, shape in _ENCODINGS if content.startswith(mark) or start == shape), "utf-8")
 
 
 def _check_size(content: bytes, bytes_max: int) -> bytes:

@@ -7,8 +7,9 @@ Source: WHATWG "MIME Sniffing", sections 5 to 7; the format specifications for t
 
 from __future__ import annotations
 
-import codecs
 import re
+
+from dwd.base.decoding import choose_encoding
 
 HEAD_BYTES = 512
 """The number of leading bytes that detection may need."""
@@ -107,8 +108,8 @@ def sniff_content_type(head: bytes) -> str:
     """Detects the content type from the first HEAD_BYTES. Without a signature, returns TEXT, BINARY or EMPTY."""
     if not head:
         return EMPTY
-    is_utf16 = head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    is_text = is_utf16 or len(head.translate(None, _NEVER_IN_TEXT)) == len(head)
+    has_wide_mark = choose_encoding(head) in {"utf-16", "utf-32"}
+    is_text = has_wide_mark or len(head.translate(None, _NEVER_IN_TEXT)) == len(head)
     for offset, signature, name in _SIGNATURES if is_text else (*_SIGNATURES, *_AMBIGUOUS_SIGNATURES):
         if head.startswith(signature, offset):
             return name

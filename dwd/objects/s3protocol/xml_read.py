@@ -7,12 +7,11 @@ Invariant: a DOCTYPE is refused before any entity is expanded. The document is f
 check and the parser both read those bytes. Another encoding therefore cannot hide a DOCTYPE from the check.
 Hazard: libxml2 parses a whole start tag at once, with all its attributes, so a huge tag would bypass the limits. A tag
 cannot contain "<", so this module bounds its size by limiting the distance between two "<" characters.
-Source: XML 1.0, appendix F (detecting encodings); XML Schema part 2 (white space, booleans, integers).
+Source: XML 1.0, section 4.3.3 (encodings); XML Schema part 2 (white space, booleans, integers).
 """
 
 from __future__ import annotations
 
-import codecs
 import inspect
 import re
 from collections.abc import Sequence
@@ -21,6 +20,7 @@ from typing import Any
 
 from lxml import etree
 
+from dwd.base.decoding import choose_encoding
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
 from dwd.base.work import Work
@@ -39,11 +39,6 @@ _PROLOG = re.compile(rb"(?>\s+|<!--.*?-->|<\?.*?\?>)*+<[^!?]", re.DOTALL)
 
 A DOCTYPE after that point is not well-formed, so the parser rejects it.
 """
-_WIDE_STARTS = (
-    ((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE), "utf-32"),
-    ((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE), "utf-16"),
-    *((("<".encode(name),), name) for name in ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")),
-)
 _DECLARED = re.compile(
     rb"""<\?xml\s[^>]{0,128}encoding\s{0,16}=\s{0,16}["']"""
     rb"""(iso[-_]?8859[-_]\d\d?|latin-?1|(?:windows-|cp)125\d|koi8-[ru]|shift_jis|euc-(?:jp|kr)|gb(?:k|2312|18030)|big5)""",
@@ -206,12 +201,9 @@ def as_utf8(data: bytes) -> bytes:
 
     .NET may declare UTF-16 for a document with one-byte code units. Such a document is read as UTF-8.
     """
-    for starts, encoding in _WIDE_STARTS:
-        if data.startswith(starts):
-            return data.decode(encoding).encode()
-    if declared := _DECLARED.match(data):
-        return data.decode(declared[1].decode()).encode()
-    return data.removeprefix(codecs.BOM_UTF8)
+    declared = _DECLARED.match(data)
+    encoding = choose_encoding(data, declared[1].decode() if declared else "utf-8")
+    return data if encoding == "utf-8" else data.decode(encoding).encode()
 
 
 def canonical_value(name: str, text: str) -> str:

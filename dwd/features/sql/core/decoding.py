@@ -1,12 +1,12 @@
-"""Converts text files to UTF-8. Code pages are never guessed, because most bytes are valid in all of them."""
+"""Converts text files to UTF-8, and lists the encodings that a query may state."""
 
 from __future__ import annotations
 
 import codecs
-import re
 from collections.abc import Iterator
 from itertools import chain
 
+from dwd.base.decoding import UndecodableText, choose_encoding, decode_chunks
 from dwd.features.sql.core.errors import Failure
 
 ENCODING_HINT = (
@@ -18,11 +18,10 @@ _NAMES = (
     *(f"iso8859-{part}" for part in (*range(1, 12), *range(13, 17))),
     *("mac-roman", "koi8-r", "koi8-u", "shift_jis", "euc_jp", "euc_kr", "gb2312", "gbk", "gb18030", "big5"),
 )
-_DECODERS = {codec.name: codec.incrementaldecoder for codec in map(codecs.lookup, _NAMES)}
-"""The decoders, loaded in advance because a sandboxed worker cannot import modules."""
-_WITHOUT_MARK = {"utf-8-sig": "utf-8", "utf-16": "utf-16-le", "utf-32": "utf-32-le"}
-_MARKS = {"\ufeff".encode(name): name for name in ("utf-8", "utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")}
-_ZERO_BYTES = {"utf-16-le": re.compile(rb"(?:[^\0]\0){2}"), "utf-16-be": re.compile(rb"(?:\0[^\0]){2}")}
+_CODECS = {codec.name for codec in map(codecs.lookup, _NAMES)}
+"""The supported codecs, loaded in advance because a sandboxed worker cannot import modules."""
+_MEANINGS = {"utf-8-sig": "utf-8", "utf-16": "utf-16-le", "utf-32": "utf-32-le", "iso8859-1": "cp1252"}
+"""What a name means for a file without a byte order mark. As in browsers, Latin-1 stands for its superset."""
 
 
 def find_codec(name: str) -> str | None:
@@ -31,9 +30,7 @@ def find_codec(name: str) -> str | None:
         canonical = codecs.lookup(name).name
     except (LookupError, ValueError, OSError):
         return None
-    if canonical == "iso8859-1":  # as in browsers: cp1252 replaces only its control characters
-        return "cp1252"
-    return canonical if canonical in _DECODERS else None
+    return canonical if canonical in _CODECS else None
 
 
 def decode_to_utf8(chunks: Iterator[bytes], path: str, encoding: str, *, lenient: bool) -> Iterator[bytes]:
@@ -42,44 +39,16 @@ def decode_to_utf8(chunks: Iterator[bytes], path: str, encoding: str, *, lenient
     For a file that is already UTF-8, only the first chunk is validated here, because DuckDB validates UTF-8 itself.
     With `lenient`, that chunk is not validated either.
     """
-    first = next(chunks, b"")
-    mark = next(filter(first.startswith, _MARKS), b"")
-    name = _MARKS.get(mark) or _detect_encoding(first, encoding)
-    first = first[len(mark) :]
-    if name != "utf-8":
-        yield from _transcode(chain([first], filter(None, chunks), [b""]), path, name)
-        return
-    if not lenient:
-        next(_transcode(iter([first]), path, name))
-    yield first
-    yield from chunks
-
-
-def _detect_encoding(head: bytes, stated: str) -> str:
-    """Picks the encoding of a file without a byte order mark.
-
-    If the file is recognized as Unicode, the code page in `stated` is ignored. One query can therefore read a mix of
-    Unicode files and files in that code page.
-    """
-    if stated.endswith(("-le", "-be")):
-        return stated
-    if name := next((name for name, zeros in _ZERO_BYTES.items() if zeros.match(head)), None):
-        return name
-    if stated in {"cp1252", "iso8859-15"} and not head.isascii():
-        return stated if "\ufffd" in _DECODERS["utf-8"]("replace").decode(head[:-1]) or head[:-1].isascii() else "utf-8"
-    return _WITHOUT_MARK.get(stated, stated)
-
-
-def _transcode(chunks: Iterator[bytes], path: str, name: str) -> Iterator[bytes]:
-    """Converts the chunks to UTF-8. An empty chunk marks the end of the file."""
-    decoder, line = _DECODERS[name](), 1
-    for chunk in chunks:
-        try:
-            text = decoder.decode(chunk, not chunk)
-        except UnicodeDecodeError as error:
-            line += error.object[: error.start].decode(name, "replace").count("\n")
-            raise Failure.INVALID_FILE.error(
-                f"line {line} of {path} is not valid {name.upper()}", hint=ENCODING_HINT
-            ) from None
-        line += text.count("\n")
-        yield text.encode()
+    first, stated = next(chunks, b""), _MEANINGS.get(encoding, encoding)
+    texts = decode_chunks(chain([first], chunks), stated)
+    try:
+        if choose_encoding(first, stated).startswith("utf-8"):
+            if not lenient:
+                next(texts)
+            yield first.removeprefix(codecs.BOM_UTF8)
+            yield from chunks
+        else:
+            yield from map(str.encode, texts)
+    except UndecodableText as error:
+        message = f"line {error.line} of {path} is not valid {error.encoding}"
+        raise Failure.INVALID_FILE.error(message, hint=ENCODING_HINT) from None

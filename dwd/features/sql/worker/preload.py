@@ -29,6 +29,7 @@ from dwd.features.sql.worker.query import Query
 from dwd.features.sql.worker.spills import Spills
 
 _IMPORTED_LATE = (
+    "encodings.charmap",
     "encodings.latin_1",
     "encodings.utf_16",
     "encodings.unicode_escape",

@@ -40,10 +40,18 @@ SAVED = {
 
 def test_files_of_one_pattern_may_be_saved_in_any_way(sql: Sql) -> None:
     files = {f"b/{name}.csv": data for name, data in SAVED.items()}
-    files["b/windows.csv.gz"] = gzip.compress(CLEAN.encode("cp1252"))
+    files["b/packed.csv.gz"] = gzip.compress(CLEAN.encode("utf-32"))
     empty = {"b/0.csv": b"", "b/1.csv": b"city,price", "b/2.csv": b"\r\n"}
-    found = sql.run("FROM read('b/*', encoding => 'Windows-1252', filename => true)", files=files | empty).rows
+    found = sql.run("FROM read('b/*', filename => true)", files=files | empty).rows
     assert sorted(found) == sorted([*row, f"dwd://{key}"] for key in files for row in (("Köln €", 1234.5), ("Lyon", 7)))
+
+
+def test_a_stated_encoding_applies_to_files_without_a_byte_order_mark(sql: Sql) -> None:
+    files = {f"b/{name}.csv": CLEAN.encode(name) for name in ("cp1252", "utf-8-sig", "utf-16")}
+    query = "SELECT city FROM read('b/*', encoding => 'latin-1') WHERE price > 7"
+    assert sql.run(query, files=files).rows == [["Köln €"]] * 3
+    with pytest.raises(DwError, match=r"line 2 of b/t\.csv is not valid CP1252"):
+        sql.run(query, files={"b/t.csv": b"city,price\n\x81,8"})
 
 
 @pytest.mark.parametrize(
