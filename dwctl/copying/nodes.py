@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.base.units import KIB
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
@@ -19,16 +18,6 @@ A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """The pauses between retries, in seconds. Together they last longer than a Raft leader election."""
-CALL_SECONDS = 30.0
-BYTES_PER_SECOND_MIN = 64 * KIB
-
-
-def compute_transfer_timeout(size: int) -> float:
-    """Returns the timeout in seconds for a call that transfers `size` bytes.
-
-    This function is kept only for programs that were written for release 1.2.
-    """
-    return CALL_SECONDS + size / BYTES_PER_SECOND_MIN
 
 
 class Stopped(Exception):

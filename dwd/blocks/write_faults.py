@@ -12,7 +12,6 @@ from enum import Enum
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 
@@ -46,7 +45,6 @@ class WriteFaults:
         self._clock = clock
         self._noted: dict[DeviceId, _FaultRecord] = {}
 
-    @accept_former_keywords(setback="fault")
     def record(self, device: DeviceId, fault: WriteFault, *, changed_ms: int) -> None:
         until = self._clock.monotonic() + HOLDS_SECONDS[fault]
         self._noted[device] = _FaultRecord(fault=fault, until=until, changed_ms=changed_ms)
@@ -60,10 +58,6 @@ class WriteFaults:
             del self._noted[device]
             return None
         return record.fault
-
-    def clear_fault(self, device: DeviceId) -> None:
-        """Clears the fault after a successful write."""
-        self._noted.pop(device, None)
 
 
 class NoPlacement(Busy):

@@ -26,7 +26,6 @@ from itertools import chain
 from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DeadlineExceeded, DwError, NoSpace
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.base.policy import Goal
@@ -159,8 +158,6 @@ class BlockWriter:
         view = self.topology.devices().get(device)
         if view is not None:
             self.faults.record(device, fault, changed_ms=view.changed_ms)
-
-    set_back = accept_former_keywords(setback="fault")(note_fault)  # its name in 1.1
 
 
 @dataclass(slots=True)

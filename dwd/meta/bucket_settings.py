@@ -19,7 +19,7 @@ from dwd.meta.deletion import Steps
 
 
 class FollowingSteps(Steps, Protocol):
-    async def following(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None:
+    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[None]], *, deadline: float) -> None:
         """Runs `work`, and retries it whenever a shard was split or merged."""
         ...
 
@@ -48,7 +48,7 @@ async def send_to_shards(steps: FollowingSteps, bucket: str, command: ShardComma
         for group in steps.holders(bucket):
             await steps.shard(group, command, deadline=deadline)
 
-    await steps.following(send, deadline=deadline)
+    await steps.retry_on_wrong_shard(send, deadline=deadline)
 
 
 def list_configured_buckets(rows: Iterable[SettingRow], setting: str = "") -> set[str]:

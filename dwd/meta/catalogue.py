@@ -64,6 +64,10 @@ class BlockCatalogue(Protocol):
         """
         ...
 
+    async def list_blocks_after(self, group: GroupId, query: BlocksAfter, *, deadline: float) -> BlocksAfterAnswer:
+        """Reads the next block IDs from one part of the shard's table, for a scan in ID order."""
+        ...
+
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:
         """Reads the rows of the given blocks, omitting blocks that the shard does not own."""
         ...
@@ -139,7 +143,6 @@ class ClientCatalogue:
         return await self._client.read_group(group, query, deadline=deadline)
 
     async def list_blocks_after(self, group: GroupId, query: BlocksAfter, *, deadline: float) -> BlocksAfterAnswer:
-        """Reads the next block IDs from one part of the shard's table, for a scan in ID order."""
         return await self._client.read_group(group, query, deadline=deadline)
 
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:

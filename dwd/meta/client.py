@@ -167,12 +167,6 @@ class MetaClient:
             except WrongShard as error:
                 await self._router.wait_until_replaced(GroupId(int(error.fields["group"])), deadline=deadline)
 
-    following = retry_on_wrong_shard
-    """An alias of `retry_on_wrong_shard`, under the name that the protocols `JobMeta` and `FollowingSteps` require.
-
-    The protocols keep this name because other programs may implement them.
-    """
-
     async def shard(
         self, group: GroupId, command: ShardCommand, *, deadline: float, fence: Fence | None = None
     ) -> Receipt:

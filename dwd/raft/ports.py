@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Mapping, Sequence
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, Self, runtime_checkable
+from typing import Any, Protocol, Self, runtime_checkable
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
@@ -114,15 +114,6 @@ class StateMachine(Protocol):
         ...
 
     def close(self) -> None: ...
-
-    if not TYPE_CHECKING:  # subclasses inherit it, as in 1.1, but no implementation needs it
-
-        def expects_costly_entries(self) -> bool:
-            """Returns False, which means that the next entries are not expected to be slow to apply.
-
-            The host may then delay them, to apply them in larger batches (see `CostlyEntries`).
-            """
-            return False
 
 
 @runtime_checkable

@@ -13,7 +13,6 @@ from playwright.sync_api import Page, expect
 
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY
-from tests.console.visitor import Visitor
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
@@ -191,14 +190,6 @@ def test_bucket_is_marked_while_everybody_can_use_it(tab: Page, s3: Any) -> None
     assert examine(tab, "public bucket") == []
     s3.put_public_access_block(Bucket="downloads", PublicAccessBlockConfiguration={"RestrictPublicBuckets": True})
     until("the mark is gone", lambda: visit(tab, "/downloads") or not mark.count())
-
-
-def test_xml_form_of_release_1_2_is_accepted(s3: Any, node: Node) -> None:
-    s3.create_bucket(Bucket="scripted")
-    visitor = Visitor.by_link(node.dwctl("console").good().json["url"])
-    document = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
-    visitor.post("/ui/buckets/scripted/settings", action="document", name="tagging", document=document)
-    assert s3.get_bucket_tagging(Bucket="scripted")["TagSet"] == [{"Key": "a", "Value": "b"}]
 
 
 def test_writer_is_shown_and_undone(tab: Page, s3: Any, node: Node) -> None:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from dwd.api.console.formats import url
-from dwd.api.console.pages.buckets import KEYS_PER_PAGE
+from dwd.api.console.pages.selection import SELECTED_MAX
 from tests.console.visitor import Seen, Visitor
 from tests.support.daemons.clients import bucket, catch_up, client_at, content
 from tests.support.daemons.harness import Cluster, until
@@ -101,7 +101,7 @@ def test_upload_streams_and_replaces_only_when_told_to(admin: Visitor, name: str
 
 
 def test_listing_has_pages_that_leave_nothing_out(admin: Visitor, name: str) -> None:
-    keys = [f"many/{number:03}" for number in range(KEYS_PER_PAGE + 1)]
+    keys = [f"many/{number:03}" for number in range(SELECTED_MAX + 1)]
     for key in keys:
         assert upload(admin, name, key, b"", replace="yes").status == 204
     for show in ("", "versions"):

@@ -18,8 +18,6 @@ IMPLEMENTED = {
     "Topology": "dwd.blocks.placement.topology",
 }
 """The protocols that examples implement without importing them."""
-OPTIONAL = {"expects_costly_entries"}
-"""Members of those protocols that an implementation may leave out."""
 _IMPORT = re.compile(rf"^\s*from ((?:{'|'.join(PACKAGES)})[\w.]*) import (\([^)]*\)|.*)", re.MULTILINE)
 _BLOCK = re.compile(r"^```python\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
@@ -70,6 +68,6 @@ def _protocol(subject: str, protocol: type) -> Iterator[str]:
     """Whoever implements a protocol has to offer every member, with every parameter."""
     yield subject
     for name, member in inspect.getmembers(protocol):
-        if not name.startswith("_") and name not in OPTIONAL:
+        if not name.startswith("_"):
             parameters = ", ".join(inspect.signature(member).parameters) if callable(member) else "property"
             yield f"{subject} requires {'async ' * inspect.iscoroutinefunction(member)}{name}({parameters})"

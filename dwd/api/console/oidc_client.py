@@ -59,16 +59,13 @@ class OidcClient:
         }
         return str(URL(await self._find_endpoint(through, "authorization_endpoint")).update_query(query))
 
-    async def redeem_code(
-        self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
-    ) -> oidc.Claims:
-        """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""
-        return (await self.redeem_for_token(through, verifier, redirect_uri, answer))[0]
-
     async def redeem_for_token(
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> tuple[oidc.Claims, str]:
-        """Works like `redeem_code`, and also returns the ID token."""
+        """Exchanges an authorization code for verified claims and the ID token.
+
+        `answer` is the query of the provider's redirect.
+        """
         if not verifier or not _equals_in_constant_time(answer.get("state"), _hash_verifier(verifier, "state")):
             raise _make_refusal("this sign-in was not started in this browser, or took too long")
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:

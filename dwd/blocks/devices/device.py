@@ -31,7 +31,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NoSpace, StorageFailed, Unavailable
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.base.limits import CALL_SECONDS
 from dwd.blocks.devices import telemetry
@@ -173,7 +172,7 @@ class Device:
         volumes = self.volumes
         self.active += 1
         try:
-            head, content = await bind_new_keywords(volumes.read, cache=cache)(key, offset, length)
+            head, content = await volumes.read(key, offset, length, cache=cache)
         except IndexDamaged:
             raise
         except StorageFailed as error:

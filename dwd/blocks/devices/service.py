@@ -8,11 +8,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager, nullcontext
+from functools import partial
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageFailed, Unavailable
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id
 from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.base.units import MIB
@@ -175,7 +175,7 @@ class LocalFragments:
         ):
             began = self.clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
-                fetched = await bind_new_keywords(target.get, cache=purpose is Purpose.CLIENT)(key, offset, length)
+                fetched = await target.get(key, offset, length, cache=purpose is Purpose.CLIENT)
             telemetry.record_transfer(device, "read", len(fetched.content), self.clock.monotonic() - began)
             return fetched
 
@@ -258,7 +258,7 @@ class LocalFragments:
             wanted = [(held.key, held.length) for held in fragments]
             results = await device.get_many(wanted) if len(wanted) > 1 else [None]
             return [
-                await verify_fragment(held, bind_new_keywords(device.get, cache=False))
+                await verify_fragment(held, partial(device.get, cache=False))
                 if fetched is None
                 else HeldFragment(key=held.key, length=held.length, sound=True, copy=held.copy)
                 for held, fetched in zip(fragments, results, strict=True)

@@ -13,20 +13,15 @@ import struct
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, GroupId
 from dwd.base.work import Work
-from dwd.meta.core.shard.queries import FROM_THE_START, BlockKind, BlocksAfter, BlocksAfterAnswer
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.queries import FROM_THE_START, BlockKind, BlocksAfter
 from dwd.runtime.turns import run_in_steps
 
 _ENTRY = struct.Struct(">16sH")
-
-
-class ListsBlocks(Protocol):
-    """A catalogue that answers `BlocksAfter`. Those written for release 1.3 do not."""
-
-    async def list_blocks_after(self, group: GroupId, query: BlocksAfter, *, deadline: float) -> BlocksAfterAnswer: ...
 
 
 class Listed(NamedTuple):
@@ -38,7 +33,7 @@ class IdOrder:
     """The position of one scan in ID order. With `only_marked`, it lists only the rows that are marked for repair."""
 
     def __init__(
-        self, catalogue: ListsBlocks, group: GroupId, *, after: BlockId = FROM_THE_START, only_marked: bool = False
+        self, catalogue: BlockCatalogue, group: GroupId, *, after: BlockId = FROM_THE_START, only_marked: bool = False
     ) -> None:
         self._catalogue, self._group, self._only_marked = catalogue, group, only_marked
         self._window, self._kinds, self._offset = b"", list[BlockKind](), 0

@@ -194,7 +194,7 @@ class OrphanWorker:
         page = await self._read_page(device, after, options.page)
         owners = {copy: owner for copy, owner in page if owner is not None}
         if unreferenced := await self._find_unreferenced(device.id, owners):
-            times = await self._read_times([owners[copy] for copy in unreferenced])
+            times = await self._owner.read_times([owners[copy] for copy in unreferenced], deadline=self._new_deadline())
             positions = [position for position, (copy, _) in enumerate(page) if copy in unreferenced]
             first, last = positions[0], positions[-1]
             suspects = _Suspects(
@@ -222,7 +222,7 @@ class OrphanWorker:
         owners = {copy: owner for copy, owner in page if owner is not None and copy.key in suspected}
         if not owners:
             return
-        times = await self._read_times(list(owners.values()))
+        times = await self._owner.read_times(list(owners.values()), deadline=self._new_deadline())
         if min(times) - suspects.shard_ms < self._options.grace_seconds * 1000 * PROVEN_SHARE:
             return
         unreferenced = await self._find_unreferenced(device.id, owners)
@@ -238,15 +238,6 @@ class OrphanWorker:
             await device.delete_copies(garbage, deadline=self._new_deadline())
             _REMOVED.add(len(garbage))
             _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
-
-    async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
-        """Returns the current time of the shards that store these objects, in milliseconds.
-
-        A `BlockOwner` written for release 1.2 cannot read shard times. This node's uptime is then used instead.
-        """
-        has_times = hasattr(self._owner, "read_times")
-        times = await self._owner.read_times(owners, deadline=self._new_deadline()) if has_times else None
-        return times or [int(self._clock.monotonic() * 1000)]
 
     async def _read_page(
         self, device: SweptDevice, after: FragmentKey, limit: int

@@ -9,13 +9,15 @@ import math
 from collections.abc import Collection
 
 from dwd.base.clock import Clock
-from dwd.base.former_keywords import accepts_keywords
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.row_scanner import REST_SHARE, Walk
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.runtime.passes import Passes
+
+_ID_ORDER = bytes(BLOCK_ID_BYTES)
+"""The prefix of a saved cursor. One without it is in placement order, so its pass starts anew."""
 
 
 class PresencePasses:
@@ -41,16 +43,15 @@ class PresencePasses:
         if group not in self._rest_until:
             self._rest_until[group] = 0.0
             age_seconds = (self._clock.unix_ms() - last.began_ms) / 1000
-            if last.is_finished and age_seconds >= 0 and accepts_keywords(self._presence.asked, "age_seconds"):
+            if last.is_finished and age_seconds >= 0:
                 self._presence.asked(group, self._list_devices_up_since(last.began_ms), age_seconds=age_seconds)
         if self._clock.monotonic() < self._rest_until[group] or not self._presence.due(group):
             return None
         current = await self._passes.resume(_pass_name(walk), period_seconds=0)
         if current is None:
             return None
-        prefix = _get_cursor_prefix(walk)
-        is_same_order = len(current.cursor) == len(prefix) + BLOCK_ID_BYTES
-        walk.after = BlockId(current.cursor[len(prefix) :] if is_same_order else b"")
+        is_same_order = len(current.cursor) == len(_ID_ORDER) + BLOCK_ID_BYTES
+        walk.after = BlockId(current.cursor[len(_ID_ORDER) :] if is_same_order else b"")
         walk.asking = self._list_devices_up_since(math.inf)
         return walk
 
@@ -61,7 +62,7 @@ class PresencePasses:
             await self._passes.advance(_pass_name(walk), b"")
 
     async def advance(self, walk: Walk) -> None:
-        await self._passes.advance(_pass_name(walk), _get_cursor_prefix(walk) + walk.after)
+        await self._passes.advance(_pass_name(walk), _ID_ORDER + walk.after)
 
     async def finish(self, walk: Walk) -> None:
         """Ends the pass and delays the next, so that a failing or flapping device cannot cause nonstop scans."""
@@ -74,11 +75,6 @@ class PresencePasses:
     def _list_devices_up_since(self, since_ms: float) -> dict[DeviceId, int]:
         up = (view for view in self._topology.devices().values() if view.health is DeviceHealth.UP)
         return {view.device: view.changed_ms for view in up if view.changed_ms <= since_ms}
-
-
-def _get_cursor_prefix(walk: Walk) -> bytes:
-    """Marks a cursor in ID order. To release 1.3, which scans in placement order, it then comes before every row."""
-    return bytes(BLOCK_ID_BYTES) if walk.is_in_id_order else b""
 
 
 def _pass_name(walk: Walk) -> str:

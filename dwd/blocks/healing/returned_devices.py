@@ -60,8 +60,7 @@ class ReturnedDevices:
     def list_unchecked(self, recent: Mapping[DeviceId, int]) -> set[DeviceId]:
         """Returns the devices in `recent` that have been neither sampled nor scanned since they came up."""
         if unsampled := recent.items() - self._sampled.items():
-            list_unchecked = getattr(self._presence, "list_unchecked", self._presence.due)  # a 1.3 program lacks it
-            self._sampled.update(unsampled - list_unchecked(self._group).items())
+            self._sampled.update(unsampled - self._presence.list_unchecked(self._group).items())
         return {device for device, up_ms in unsampled if self._sampled.get(device) != up_ms}
 
     async def sample(self, due: Mapping[DeviceId, int], epochs: Sequence[LayoutEpoch]) -> bool:

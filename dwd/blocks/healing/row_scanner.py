@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import cast
 
 from dwd.base.blocks import StoredBlock, get_placement_bits
 from dwd.base.clock import Clock
@@ -29,7 +28,7 @@ from dwd.blocks.healing.core.needs import (
 )
 from dwd.blocks.healing.counts import WalkCounts
 from dwd.blocks.healing.heal_queue import HealQueue, Item
-from dwd.blocks.healing.id_order import IdOrder, Listed, ListsBlocks
+from dwd.blocks.healing.id_order import IdOrder, Listed
 from dwd.blocks.healing.inventory import Candidate
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.verdicts import Verdict, Verdicts, judge_row, map_device_nodes
@@ -135,11 +134,6 @@ class RowScanner:
     """The shards in which a scan found conversions. Only the whole row shows those, so a refill reads every row."""
     verdicts: Verdicts = field(default_factory=Verdicts)
 
-    @property
-    def can_scan_in_id_order(self) -> bool:
-        """False if the catalogue or the presence check was written for release 1.3."""
-        return hasattr(self.catalogue, "list_blocks_after") and hasattr(self.presence, "find_doubtful")
-
     async def scan_page(self, walk: Walk, limit: int) -> bool:
         """Scans the next page, and returns whether more follow. Raises whatever the catalogue raises."""
         if walk.is_in_id_order:
@@ -160,8 +154,7 @@ class RowScanner:
 
     async def _scan_in_id_order(self, walk: Walk, limit: int) -> bool:
         if walk.id_order is None:
-            catalogue = cast("ListsBlocks", self.catalogue)
-            walk.id_order = IdOrder(catalogue, walk.group, after=walk.after, only_marked=not walk.full)
+            walk.id_order = IdOrder(self.catalogue, walk.group, after=walk.after, only_marked=not walk.full)
         listed = await walk.id_order.peek(limit * (1 if walk.asking else SKIPPED_PAGES_MAX), self._make_deadline)
         wanted, expected, count = self._select(walk, listed, limit)
         if expected:

@@ -31,7 +31,7 @@ from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
-from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, cluster_state_of
+from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, cluster_state_of
 from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, sum_walk_counts
 from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
@@ -253,10 +253,6 @@ class Walker:
             counted = self._scanner.include_conversion(row, needs, walk) if isinstance(row, OwnedBlock) else needs
             walk.counting.record_repair(stored, counted)
 
-    def schedule_refill(self, group: GroupId) -> None:
-        """Schedules a scan that requeues the shard's repairs. Call it after discarding a block taken from the queue."""
-        self._queue.overflowed.setdefault(group, set()).update(Urgency)
-
     def assess(self, row: StoredBlock) -> BlockNeeds | None:
         """Returns the block's current repair needs, or None if this node does not know its layout."""
         return self._scanner.assess(row, self._read_cluster_state())
@@ -382,7 +378,7 @@ class Walker:
         walk.full = bool(walk.asking) or await self._needs_full_pass(shard, world)
         if last is not None and is_valid and walk.full == last.full and self._is_too_soon_to_recount(shard, last):
             return None
-        walk.postpones = await self._has_id_order(shard)
+        walk.postpones = not await self._is_small(shard)
         return walk
 
     def _is_too_soon_to_recount(self, shard: ShardScans, last: Walk) -> bool:
@@ -412,7 +408,7 @@ class Walker:
             if self._clock.monotonic() < shard.marked_rest_until:
                 return False
             shard.marked = self._create_walk(shard, world, full=False)
-            shard.marked.postpones = await self._has_id_order(shard)
+            shard.marked.postpones = not await self._is_small(shard)
         walk = shard.marked
         walk.follow(world)
         if await self._scanner.scan_page(walk, PAGE):
@@ -462,13 +458,13 @@ class Walker:
 
     async def _create_refill(self, shard: ShardScans, world: ClusterState) -> Walk:
         walk = self._create_walk(shard, world, full=await self._needs_full_pass(shard, world))
-        walk.is_in_id_order = await self._has_id_order(shard)
+        walk.is_in_id_order = not await self._is_small(shard)
         return walk
 
     async def _advance_presence_scan(self, shard: ShardScans, world: ClusterState) -> bool:
         if shard.presence is None and self._presence.due(shard.group) and not await self._is_small(shard):
             first = self._create_walk(shard, world)
-            first.is_in_id_order = first.postpones = self._scanner.can_scan_in_id_order
+            first.is_in_id_order = first.postpones = True
             shard.presence = await self._presence_passes.resume(first)
         if (walk := shard.presence) is None:
             return False
@@ -501,9 +497,6 @@ class Walker:
             exposed_before={} if shard.counted is None else shard.counted.counting.exposed,
             candidates=frozenset(self._get_inventory(shard.group).candidates),
         )
-
-    async def _has_id_order(self, shard: ShardScans) -> bool:
-        return self._scanner.can_scan_in_id_order and not await self._is_small(shard)
 
     async def _is_small(self, shard: ShardScans) -> bool:
         return (await self._read_counts(shard)).blocks <= SMALL_SHARD_ROWS

@@ -19,7 +19,7 @@ from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import fragment_losses
 from dwd.blocks.placement.core.movement import Load
-from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
+from dwd.blocks.placement.core.profiles import parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.policies import choose_for_layout
@@ -91,14 +91,6 @@ async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: floa
         replace(load, data_bytes=size, blocks=block_totals[load], fragments=fragment_totals[load])
         for load, size in totals.items()
     )
-
-
-async def read_bytes_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
-    """Sums the bytes of `read_profile_usage` by profile."""
-    totals = Counter[Profile]()
-    for load in await read_profile_usage(meta, layout, deadline=deadline):
-        totals[load.profile] += load.data_bytes
-    return dict(totals)
 
 
 def make_empty_usage(policy: Policy, layout: Layout, settings: Stored) -> Load:

@@ -160,10 +160,6 @@ class DirectoryReader:
     def survey_groups(self) -> Survey:
         return Survey(id_attribute="" if self.is_active_directory else self.id_attribute, groups=self._located)
 
-    def list_missing_groups(self) -> list[str]:
-        """Returns the mapped groups that do not exist, or are outside the group base."""
-        return [dn for dn, group in self._located.items() if not group.dn]
-
     def read_group(self, dn: str) -> MappedGroup:
         """Describes the entry that has this DN now."""
         if not _is_below(normalize_dn(dn), self._group_base):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import NodeId
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.api.cluster import ClusterHistory, build_peer_query_function
@@ -60,7 +59,7 @@ class HistoryWorker:
         if self.begun:
             await increments.gather_process_metrics()
             is_quiet = self._quiet is not None and self._quiet.period is not None
-            await bind_new_keywords(self._local.sample, is_quiet=is_quiet)()
+            await self._local.sample(is_quiet=is_quiet)
         else:
             await self._local.begin()
             self.begun = True

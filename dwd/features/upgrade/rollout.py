@@ -42,9 +42,6 @@ class Rollout:
     With `forced`, a rollback restarts nodes even if writes may fail, and does not wait for redundancy to be restored.
     """
 
-    straggler = None
-    """An obsolete attribute that is always None. It remains because programs written for 1.2 may read it."""
-
     def __init__(
         self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool = False, forced: bool = False
     ) -> None:

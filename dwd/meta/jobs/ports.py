@@ -52,7 +52,7 @@ class JobMeta(Protocol):
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
-    async def following(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
+    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
         """Runs `work`, and runs it again if a shard that it used has been split or merged."""
         ...
 

@@ -59,7 +59,7 @@ class JobStore:
                 hint=f"use one of: {', '.join(self.kinds)}",
             )
         deadline = self._clock.monotonic() + RESHARDING_SECONDS
-        plan = await self._meta.following(lambda: job_kind.plan(arguments, force=force), deadline=deadline)
+        plan = await self._meta.retry_on_wrong_shard(lambda: job_kind.plan(arguments, force=force), deadline=deadline)
         return plan, plan_hash(kind, arguments_of(arguments), plan)
 
     async def start(

@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, Conflict, DwError, NoSpace, StorageFailed, Ver
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, hex_id
 from dwd.blocks.devices.device_facts import DeviceOptions, DeviceState
-from dwd.blocks.devices.marker import MARKER, Marker, format_device
+from dwd.blocks.devices.marker import Marker, format_device
 from dwd.node.blocks.device_inspection import Inspection, inspect_directory
 from dwd.node.blocks.devices import Content, DeviceDir, KnownDevice, OwnDevice
 from dwd.node.blocks.known_devices import KnownDevices
@@ -64,7 +64,7 @@ class DeviceSetup:
     data_is_fresh: bool
     starts: StartTokens
     open: Callable[[Path, Marker, DeviceOptions, Executor], Awaitable[OwnDevice]]
-    remove: Callable[[DeviceId], object] = lambda _device: None
+    remove: Callable[[DeviceId], object]
 
 
 class DeviceOpener:
@@ -135,13 +135,6 @@ class DeviceOpener:
         if isinstance(failure, Conflict | VersionRefused):
             raise failure
         return failure
-
-    async def has_marker(self, slot: DeviceDir) -> bool:
-        """Returns whether the directory contains a device's marker."""
-        try:
-            return await self._run_in_pool(slot, partial(self._setup.files.exists, slot.path / MARKER))
-        except DwError:
-            return False
 
     async def close_if_gone(self, slot: DeviceDir) -> None:
         """Closes a device whose directory no longer contains it, so that its disk can return at any path."""

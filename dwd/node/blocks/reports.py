@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
 from dwd.api.admin.context import DeviceReport, Exposure
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.ports import DeviceService
-from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
 from dwd.meta.catalogue import BlockCatalogue
@@ -80,9 +79,3 @@ class NodeBlockReports:
         """Returns the counts of degraded and at-risk blocks, and the shards that have not been counted yet."""
         tally = self._walker.get_health_counts()
         return Exposure(degraded=tally.degraded, at_risk=tally.at_risk, uncounted=self._walker.list_uncounted_shards())
-
-    async def remaining_on(self, devices: Collection[DeviceId]) -> Remaining:
-        """Counts the data that the metadata still places on these devices. Raises Unavailable or DeadlineExceeded."""
-        return await count_remaining_blocks(
-            self._meta, self._topology, devices, deadline=self._clock.monotonic() + PAGE_SECONDS
-        )

@@ -100,8 +100,6 @@ class ClockGuard:
         """Registers a callback for when the clock jumps and the peers should be polled immediately."""
         self._on_jump = callback
 
-    on_doubt = set_jump_callback  # its name in 1.1
-
     def forbids_leading(self, now: float, *, leads: bool) -> bool:
         """Returns whether skew forbids campaigning or leading. A current leader gets time to transfer."""
         return self.off and (not leads or now >= self._off_since + HANDOVER_SECONDS)

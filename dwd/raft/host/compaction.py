@@ -222,8 +222,7 @@ class Compaction:
         trailing = min(self._options.trailing_entries, self._options.trailing_bytes // mean_bytes)
         index = durable - trailing
         if pinned:
-            last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it
-            index = max(index, min(durable, last_pinned(replica.group)))
+            index = max(index, min(durable, self._log.last_pinned(replica.group)))
         return LogIndex(max(first, index))
 
 

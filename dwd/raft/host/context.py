@@ -11,7 +11,6 @@ from typing import Any, Protocol
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, ReplicaId, hex_id
 from dwd.raft.core.messages import SnapshotOffer
@@ -62,7 +61,6 @@ class Spawn(Protocol):
     def __call__(self, group: GroupId, work: Coroutine[Any, Any, None], *, name: str) -> None: ...
 
 
-@accept_former_keywords(complaints="rejections")
 @frozen
 class HostContext:
     node: NodeId
@@ -94,8 +92,3 @@ class HostContext:
     """Stops the group's broken replica on this node."""
     fetch_snapshot: Callable[[GroupId, SnapshotOffer], None]
     """Starts or replaces the transfer of an offered snapshot. The replica is notified when it ends."""
-
-    @property
-    def complaints(self) -> RejectionLog:
-        """The name of `rejections` in 1.1."""
-        return self.rejections

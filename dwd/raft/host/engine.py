@@ -23,7 +23,6 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, InvariantViolation, StorageFailed, Unavailable
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.raft.core.status import NodeStatus
@@ -52,7 +51,6 @@ class Broken:
     last: NodeStatus | None
 
 
-@accept_former_keywords(complaints="rejections")
 class Engine:
     """Drives this node's replicas, and records failed ones. `on_tick(now)` runs after each tick, for housekeeping."""
 

@@ -354,8 +354,6 @@ class Host(HostView):
         self._transfers.cancel(group)
         await self._lifecycle.force_sole_voter(group, last=last, voter=voter, term=term)
 
-    reseat = force_sole_voter  # its name in 1.1
-
     def avoid_leadership(self, *, wanted: bool) -> None:
         """Makes local replicas decline leadership transfers and campaign last. They still win if no other voter can."""
         self._engine.avoid_leadership(wanted=wanted)

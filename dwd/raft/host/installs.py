@@ -17,7 +17,6 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import Busy, InvariantViolation, NoSpace
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.types import SnapshotMeta
@@ -30,7 +29,6 @@ INSTALL_RETRY_SECONDS = 1.0
 """The delay after an install fails with NoSpace or Busy."""
 
 
-@accept_former_keywords(around="context")
 class Installs:
     """Runs one replica's snapshot installs, one at a time.
 

@@ -10,7 +10,6 @@ import structlog
 
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, NotFound, StorageFailed
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.node import Node
@@ -46,7 +45,6 @@ FIRST_TERM = Term(1)
 FIRST_HARD_STATE = HardState(term=FIRST_TERM, vote=NO_REPLICA, commit=ZERO_INDEX)
 
 
-@accept_former_keywords(around="context")
 class Lifecycle:
     """Manages a host's replicas. Operations on the same group are serialized."""
 
@@ -174,8 +172,6 @@ class Lifecycle:
                 lane.close(machine.close)
                 await lane.closed()
             await self._open_replica(_build_log_after_reset(write))
-
-    reseat = force_sole_voter  # its name in 1.1
 
     def abandon_replica(self, group: GroupId) -> None:
         """Allows the local replica to be replaced at any time, because the group continues without it."""

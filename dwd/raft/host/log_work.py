@@ -9,7 +9,6 @@ import asyncio
 from functools import partial
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NotFound
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, ReplicaId
 from dwd.raft.core.effects import Effects, Fetch
 from dwd.raft.core.node import Node
@@ -21,7 +20,6 @@ from dwd.raft.ports import LogWrite
 FETCH_RETRY_SECONDS = 0.1
 
 
-@accept_former_keywords(around="context")
 class LogWork:
     """Runs one replica's log writes and reads, and reports their completion to the Raft core until closed."""
 

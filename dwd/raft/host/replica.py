@@ -14,7 +14,6 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import Busy, Corrupt, InvariantViolation, NoSpace, Unavailable
-from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.effects import Effects, SoftState
@@ -37,7 +36,6 @@ from dwd.runtime import changes
 _log = structlog.get_logger("dwd.raft")
 
 
-@accept_former_keywords(around="context")
 class Replica:
     """A running replica. `configurations` holds each (start index, configuration) in the applied part of the log."""
 

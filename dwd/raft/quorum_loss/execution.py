@@ -37,7 +37,9 @@ HEARD_SECONDS = 3.0
 _log = structlog.get_logger("dwd.raft")
 
 
-class _GroupHost(Protocol):
+class RecoveryHost(Protocol):
+    """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
+
     def groups(self) -> tuple[GroupId, ...]: ...
 
     def heard_within(self, seconds: float) -> tuple[NodeId, ...]:
@@ -50,19 +52,7 @@ class _GroupHost(Protocol):
         """Allows the local replica to be replaced, because the group continues without it."""
         ...
 
-
-class RecoveryHost(_GroupHost, Protocol):
-    """The methods of `dwd.raft.host.host.Host` that a recovery needs."""
-
     async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
-
-
-class Reseating(_GroupHost, Protocol):
-    """The form that `RecoveryHost` had in release 1.1, where `force_sole_voter` was named `reseat`."""
-
-    async def reseat(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
-        """Makes the local replica the group's only voter."""
-        ...
 
 
 class SetAside(Protocol):
@@ -78,9 +68,7 @@ class SetAside(Protocol):
 class Execution:
     """Executes recovery orders on one node."""
 
-    def __init__(
-        self, node: NodeId, host: RecoveryHost | Reseating, epochs: Epochs, set_aside: SetAside | None = None
-    ) -> None:
+    def __init__(self, node: NodeId, host: RecoveryHost, epochs: Epochs, set_aside: SetAside | None = None) -> None:
         self._set_aside = set_aside
         self._node = node
         self._host = host
@@ -146,7 +134,7 @@ class Execution:
         self, plan: GroupPlan, installation: Installation, set_aside: Collection[tuple[GroupId, ReplicaId]]
     ) -> None:
         """Restarts the group with this node as its only voter."""
-        restart = self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
+        restart = self._host.force_sole_voter
         is_set_aside = any((plan.group, s.replica) in set_aside for s in plan.survivors if s.node == self._node)
         if is_set_aside and self._set_aside is not None:
             restart = self._set_aside.take_back

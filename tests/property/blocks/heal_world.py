@@ -494,6 +494,9 @@ class SimCatalogue:
     ) -> Any:
         return await self._ask(BlockPage(first=first, last=last, after=after, limit=limit))
 
+    async def list_blocks_after(self, group: GroupId, query: Any, *, deadline: float) -> Any:
+        return await self._ask(query)
+
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> Any:
         return await self._ask(FindBlocks(blocks=blocks))
 

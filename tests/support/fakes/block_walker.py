@@ -19,7 +19,9 @@ class NobodyAsked:
     def due(self, group: Any) -> dict[Any, Any]:
         return {}
 
-    def asked(self, group: Any, devices: Any) -> None: ...
+    list_unchecked = due
+
+    def asked(self, group: Any, devices: Any, *, age_seconds: float = 0.0) -> None: ...
 
     async def check(self, group: Any, page: Any, devices: Any) -> list[Any]:
         return []

@@ -266,7 +266,7 @@ class JobNode:
         await self._travel()
         return run_query(self.cluster.machines[group].tx, query)
 
-    async def following(self, work: Callable[[], Awaitable[Any]], *, deadline: float) -> Any:
+    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[Any]], *, deadline: float) -> Any:
         return await work()
 
     async def counts(self, group: GroupId, *, deadline: float) -> Any:

@@ -64,12 +64,6 @@ async def _set_quota(view: View, form: Arguments) -> Done:
     return _confirm_saved(view, "the quota")
 
 
-async def _set_document(view: View, form: Arguments) -> Done:
-    """Stores a configuration that is posted as raw XML, as the forms of release 1.2 do."""
-    await _store_configuration(view, form["name"], form["document"])
-    return _confirm_saved(view, f"the {form['name']} configuration")
-
-
 async def _set_policy(view: View, form: Arguments) -> Done:
     if form["seen"]:
         configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
@@ -98,7 +92,6 @@ PAGES = (
             "object-lock": _set_object_lock,
             "encryption": _set_encryption,
             "quota": _set_quota,
-            "document": _set_document,
             "policy": _set_policy,
             "remove": remove_entry,
             "delete": _delete_bucket,

@@ -19,7 +19,7 @@ from dwd.api.console.pages.bucket_protection import load_protection
 from dwd.api.console.pages.downloads import download
 from dwd.api.console.pages.listing import QUERY, Listing, get_folder, load_rows
 from dwd.api.console.pages.lists import ROWS, ignore_not_found
-from dwd.api.console.pages.selection import SELECTED_MAX, delete_selected, encode_selection
+from dwd.api.console.pages.selection import delete_selected, encode_selection
 from dwd.api.console.rpc.api import Fields
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, Unavailable
@@ -27,8 +27,6 @@ from dwd.base.numbers import parse_number
 from dwd.objects.access.acl import PUBLIC
 from dwd.objects.access.ownership import Ownership
 from dwd.runtime.concurrency import map_concurrent
-
-KEYS_PER_PAGE = SELECTED_MAX
 
 
 async def _load_buckets(view: View) -> Values:

@@ -11,7 +11,6 @@ from dwd.api.s3.core.bucket_access import (
     read_public_access_block,
 )
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.objects.access.document import check_policy_size
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
 
@@ -38,8 +37,9 @@ async def handle_put_policy(exchange: Exchange) -> Reply:
     document = await body.read_all(POLICY_BYTES_MAX)
     if exchange.objects.is_minio_compatible(exchange.head.bucket):
         document = document.lstrip()
-    set_policy = bind_new_keywords(exchange.access.set_policy, may_unblock=True)
-    await set_policy(exchange.caller, exchange.head.bucket, bytes(document), deadline=exchange.deadline())
+    await exchange.access.set_policy(
+        exchange.caller, exchange.head.bucket, bytes(document), may_unblock=True, deadline=exchange.deadline()
+    )
     return Reply(status=204)
 
 

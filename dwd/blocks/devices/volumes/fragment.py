@@ -80,11 +80,6 @@ class FragmentHead(NamedTuple):
         count = _count_pages(self.length)
         return struct.unpack_from(f">{count}I", self.raw, self.size - _CRC.size * (count + 1))
 
-    @property
-    def pages(self) -> tuple[int, ...]:
-        """The former name of `page_checksums`. Type checkers allow no alias in a named tuple."""
-        return self.page_checksums
-
 
 def page_checksums(content: Buffer) -> array[int]:
     return array("I", checksum_pages(content, PAGE_BYTES))

@@ -185,11 +185,6 @@ class FragmentIndex:
         """Returns the cached location of a recently used fragment. It never blocks, and any thread may call it."""
         return self._recent.get(key)
 
-    def find_by_block(self, block: BlockId) -> list[tuple[int, Place]]:
-        with self._lock_database():
-            rows: list[Any] = self._db.execute(f"{_ROW} WHERE block = ?", (block,)).fetchall()
-            return [(key.index, place) for key, place in map(_decode_entry, rows)]
-
     def find_many(self, keys: Sequence[FragmentKey]) -> list[Place | None]:
         """Returns each fragment's location, or None. The cache of locations is left to the reads of clients."""
         places: list[Place | None] = []

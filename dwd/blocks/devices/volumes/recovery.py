@@ -58,11 +58,6 @@ def list_volumes(files: Files, directory: Path) -> list[int]:
     return sorted(int(name[7:]) for name in files.list(directory) if name.startswith("volume-") and name[7:].isdigit())
 
 
-def volume_paths(files: Files, directory: Path) -> dict[int, Path]:
-    """Returns the paths of the volumes, by number."""
-    return {segment: directory / volume_name(segment) for segment in list_volumes(files, directory)}
-
-
 def recover(files: Files, directory: Path, journal: bytes, index: FragmentIndex, *, writable: bool = True) -> Recovered:
     """Updates `index` to the end of the volumes and truncates a torn write.
 

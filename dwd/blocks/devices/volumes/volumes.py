@@ -22,7 +22,6 @@ from pathlib import Path
 from typing import TypeVar
 
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId
 from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import (
@@ -44,7 +43,6 @@ from dwd.blocks.devices.volumes.verified_read import read_range, verify_content
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
-from dwd.runtime.journal.segments import HEADER_BYTES
 from dwd.runtime.journal.writer import BATCH_TARGET_BYTES, GroupCommitWriter
 from dwd.runtime.os_files import read_uncached
 
@@ -232,12 +230,6 @@ class Volumes:
     def invalidate_listing(self) -> None:
         self._listing = None
 
-    def count_newest_dead_bytes(self) -> int:
-        """Returns the dead bytes in the newest volume as of the last flush. Runs on a worker thread."""
-        tail = self._flushed_tail or self.tail
-        use = self.index.get_usage().get(tail.segment)
-        return max(0, tail.offset - HEADER_BYTES - (use.bytes if use else 0))
-
     async def seal(self) -> None:
         """Starts a new volume so that the current one can be compacted. Raises the same errors as an append."""
         if self._appending is not None:
@@ -267,7 +259,7 @@ class Volumes:
         self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
     ) -> tuple[FragmentHead, memoryview]:
         """Returns the header and a verified range, clipped to the fragment. Raises NotFound, Corrupt, StorageFailed."""
-        return await self.run(lambda: bind_new_keywords(self.find_and_read, cache=cache)(key, offset, length))
+        return await self.run(lambda: self.find_and_read(key, offset, length, cache=cache))
 
     def read_cached(self, key: FragmentKey, offset: int, length: int) -> tuple[FragmentHead, memoryview] | None:
         """Reads from caches without a worker thread. Returns None on a miss or error, so the caller can use `read`."""

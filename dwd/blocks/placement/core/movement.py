@@ -57,10 +57,6 @@ class Losses:
     nodes: int
     devices: int
 
-    def at_level(self, level: Goal) -> int:
-        """Returns how many failure domains of the given kind (zone, rack, node or device) may be lost."""
-        return {Goal.ZONE: self.zones, Goal.RACK: self.racks, Goal.NODE: self.nodes}.get(level, self.devices)
-
     def min_with(self, other: Losses) -> Losses:
         return Losses(
             zones=min(self.zones, other.zones),

@@ -18,7 +18,6 @@ from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
-from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.versions import is_hidden_version
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
@@ -77,7 +76,7 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
     if version.inline is not None:
         yield unpack(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
-        data = await bind_new_keywords(view.read_block, version=version)(block)
+        data = await view.read_block(block, version=version)
         yield unpack(data, block.packing, block.plain or block.length, block.within, block.salt)
 
 

@@ -56,9 +56,10 @@ class SigningIn(Provider):
         asked = URL(await client.authorization_url(through, "verifier", "back")).query
         assert ("max_age" in asked, "verifier" in asked.values()) == (self.is_strict, False)
         self.changes = {"nonce": asked["nonce"], **changes}
-        return await client.redeem_code(
+        claims, _ = await client.redeem_for_token(
             through, cookie, "back", {"state": asked["state"], "code": "c", **(answer or {})}
         )
+        return claims
 
 
 @pytest.fixture

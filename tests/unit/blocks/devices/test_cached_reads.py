@@ -107,22 +107,6 @@ async def test_only_repair_and_verification_bypass_the_cache(stored: Stored, mon
     assert held.sound is False
 
 
-@pytest.mark.parametrize("name", ["get", "read", "find_and_read"])
-async def test_override_without_the_cache_parameter_serves_every_read(stored, monkeypatch, name):
-    owner = type(stored.device if name == "get" else stored.device.volumes)
-    inherited, keys = getattr(owner, name), []
-
-    def override(self, key, offset, length):
-        keys.append(key)
-        return inherited(self, key, offset, length)
-
-    monkeypatch.setattr(owner, name, override)
-    device, deadline = stored.device.id, stored.cluster.soon
-    fetched = await stored.local.get(device, stored.key, offset=0, length=9, deadline=deadline, purpose=Purpose.REPAIR)
-    (held,) = await stored.local.held(device, [stored.key.block], verify=True, deadline=deadline)
-    assert (fetched.content, held.sound, keys) == (b"1" * 9, True, [stored.key] * 2)
-
-
 def test_a_cached_read_is_whole_or_nothing_when_the_file_is_real(tmp_path: Path) -> None:
     file = OsFiles().open(tmp_path / "file", create=True)
     file.write_at(0, [b"0123456789"])

@@ -257,7 +257,6 @@ async def test_blocks_are_converted_when_the_count_leaves_them_to_the_refill(sit
     monkeypatch.setattr("dwd.blocks.healing.walker.SMALL_SHARD_ROWS", 0)
     monkeypatch.setattr("dwd.blocks.healing.walker.PAGE", 1)
     monkeypatch.setattr("dwd.blocks.healing.row_scanner.QUEUED_AT_ONCE", 0)
-    monkeypatch.setattr(NobodyAsked, "find_doubtful", None, raising=False)
     for _ in range(3):
         await site.put("replica-2")
     for _ in range(8):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
@@ -17,7 +16,6 @@ from dwd.base.units import HOUR_MS
 from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey
-from dwd.blocks.devices.volumes.recovery import volume_paths
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.placement.topology import DeviceHealth
@@ -154,23 +152,3 @@ async def test_orphan_stays_for_two_weeks_after_a_quorum_recovery(site: Site) ->
     assert await site.find_holders(block)
     await site.restart_and_sweep(100)
     assert not await site.find_holders(block)
-
-
-async def test_program_written_for_release_1_2_still_sweeps(site: Site) -> None:
-    orphan, owner = await site.write(), SimpleNamespace(rows=site.catalogue.rows_of)
-    volumes = site.cluster.device(*await site.find_holders(orphan)).volumes
-    worker = OrphanWorker(local=SweptHere(site.local), owner=owner, topology=site.topology, clock=site.clock)
-
-    async def sweep() -> int:
-        site.clock.hours += 25
-        while await worker.work() is not Progress.IDLE:
-            pass
-        return worker.noted
-
-    assert [await sweep(), await sweep()] == [1, 1]
-    dead_bytes = volumes.count_newest_dead_bytes()
-    with patch.object(site.clock, "monotonic", return_value=site.clock.monotonic() + 25 * 3600):
-        assert await sweep() == 0
-    assert not await site.find_holders(orphan)
-    assert volumes.count_newest_dead_bytes() > dead_bytes
-    assert volume_paths(volumes.files, volumes.directory) == {1: volumes.policy.path(1)}

@@ -159,20 +159,6 @@ async def test_lost_device_causes_no_pass_once_no_row_uses_it(shard):
     assert shard.walker.get_failure_tolerance("b")[0].rows_tell
 
 
-async def test_dropped_block_is_queued_again(shard):
-    shard.position = lambda _: 1
-    shard.add(row := replace(shard.rows[bytes(16)], missing=(0,)))
-    await shard.walk()
-    shard.queue.retain_groups(())
-    await shard.walk()
-    assert len(shard.queue) == 0
-    shard.walker.schedule_refill(1)
-    await shard.walk()
-    assert len(shard.queue) == 1
-    shard.walker.record_repair(1, row=row)
-    assert shard.walker.get_health_counts().degraded == 0
-
-
 def list_blocks_on(shard, device):
     topology = NodeTopology(shard.cluster, 1)
     return [row for row in shard.rows.values() if device in locate_fragments(topology, row).values()]

@@ -112,17 +112,6 @@ def test_partitions_are_compared_over_the_finer_layout_when_they_were_halved() -
     assert (halved.moved_slots, halved.moved_bytes) == (1, 2 * MIB)
 
 
-def test_survival_can_be_overridden_as_in_1_2() -> None:
-    class Recording(Movement):
-        def survival(self, profile):
-            profiles.append(profile)
-            return super().survival(profile)
-
-    profiles = []
-    (survival,) = Recording(None, made([device(1), device(2)], [[1, 2]]), [load("replica-2")]).survivals
-    assert profiles == [survival.profile]
-
-
 def test_a_first_layout_moves_nothing_and_has_only_an_after() -> None:
     first = Movement(None, made([device(1), device(2)], [[1, 2]]), [load("replica-2", MIB)])
     (survival,) = first.survivals

@@ -6,7 +6,7 @@ from dwd.base.blocks import Owner
 from dwd.base.ids import NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.placement.policies import predict_conversions
-from dwd.blocks.placement.stored import count_single_copy_buckets, read_bytes_by_profile, read_profile_usage
+from dwd.blocks.placement.stored import count_single_copy_buckets, read_profile_usage
 from dwd.meta.core.shard.commands import PutObject
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.meta_nodes import soon
@@ -34,7 +34,5 @@ async def test_plans_see_the_stored_schemes_of_every_bucket(tmp_path: Path, monk
             await node.meta.shard(node.meta.shards()[0], put, deadline=soon())
         layout = four.topology.layouts[-1]
         loads = predict_conversions(await read_profile_usage(node.meta, layout, deadline=soon()), layout)
-        by_profile = await read_bytes_by_profile(node.meta, layout, deadline=soon())
-        assert sum(by_profile.values()) == sum(load.data_bytes for load in loads) > 0
     stored = {load.profile.scheme: load.converted and load.converted.scheme for load in loads if load.data_bytes}
     assert stored == {"none": "rs-2-2", "replica-2": None}

@@ -408,7 +408,7 @@ def test_a_job_is_started_however_long_its_plan_took() -> None:
             assert deadline - cluster.clock.monotonic() == pytest.approx(25)
             return await node.control(command, deadline=deadline, fence=fence)
 
-        meta: Any = SimpleNamespace(control=control, following=node.following)
+        meta: Any = SimpleNamespace(control=control, retry_on_wrong_shard=node.retry_on_wrong_shard)
         book = JobStore(meta=meta, kinds=(Slow(),), clock=cluster.clock)
         deadline = cluster.clock.monotonic() + 25
         job, _ = await book.start("test.count", {}, agreed="", force=False, asked_by="ann", deadline=deadline)

@@ -97,9 +97,8 @@ async def test_order_is_refused_when_the_group_lives_on_without_it(host: Host, e
         await execution.prepare(order)
 
 
-@pytest.mark.parametrize("method", ["force_sole_voter", "reseat"])
-async def test_order_is_obeyed_by_a_host_of_any_release(host: Any, execution: Execution, method: str) -> None:
-    setattr(host, method, force := AsyncMock())
+async def test_order_makes_this_node_the_only_voter(host: Any, execution: Execution) -> None:
+    host.force_sole_voter = force = AsyncMock()
     installation = Installation(group=GROUP, node=HERE, replica=INSTALLED, term=Term(3))
     plan = make_plan([execution.report()], [HERE], [GROUP])
     await execution.prepare(replace(order_of(execution), plan=plan, installations=(installation,)))
