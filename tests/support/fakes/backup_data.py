@@ -50,7 +50,7 @@ async def back_up(writer, versions, cut, *, tree="", **more):
 async def ship(writer, after, watermark, changes=(), *, shard=1):
     await put_blobs(writer, [one.after for one in changes if one.after])
     segment = Segment(policy="all", hold=1, shard=shard, after=after, last=after + len(changes), watermark=watermark)
-    await writer.ship(segment, changes)
+    await writer.write_segment(segment, changes)
     return segment
 
 

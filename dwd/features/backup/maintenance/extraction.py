@@ -76,7 +76,7 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
     if version.inline is not None:
         yield unpack(version.inline, sealing.inline_packing, version.content.size)
     for block in version.blocks:
-        data = await view.read_block(block, version=version)
+        data = await view.read_block_of(version, block)
         yield unpack(data, block.packing, block.plain or block.length, block.within, block.salt)
 
 

@@ -127,7 +127,7 @@ async def test_single_copy_is_reported_and_then_converted_at_the_pace_of_repair(
     await site.walker.work()
     before = site.walker.summarize_protection()
     assert (before.single_copy_blocks, before.underprotected_blocks, before.tolerances) == (1, 1, {(0, 0)})
-    assert (site.walker.get_health_counts().degraded, site.walker.tally().at_risk) == (0, 1)
+    assert (site.walker.get_health_counts().degraded, site.walker.get_health_counts().at_risk) == (0, 1)
     monkeypatch.setattr("dwd.blocks.devices.pacing.DevicePacer.admit", admit := AsyncMock())
     assert await site.heal() == "rs-2-2"
     assert admit.await_count == 1 + 4

@@ -111,7 +111,7 @@ async def test_prefix_is_allowed_as_a_whole_only_if_no_own_policy_reaches_into_i
     await world.user("ann")
     await attach(world, "ann", ("Allow", "GetObject", "one/a/*"), ("Deny", "GetObject", "one/a/secret/*"))
     view = world.context.meta.view
-    rights = await PolicyReader(view).build_user_rights(view.iam(Entity.USER, "ann"))
+    rights = await PolicyReader(view).build_user_rights(view.iam_attributes(Entity.USER, "ann"))
     caller = Caller(user="ann", access_key="", admin=False, rights=rights)
     at = await load_bucket_access(world.node.context, caller, "one", deadline=soon())
     assert [at.allows_all(Action.GET_OBJECT, one, exact=False) for one in ("a/open/", "a/", "b/")] == [

@@ -90,7 +90,10 @@ async def test_policy_that_was_deleted_while_it_was_attached_elsewhere_denies_al
     await us.admin("AttachIamPolicy", name="readonly", users=[USER])
     both.wires.heal()
     await both.converge()
-    assert Entity.POLICY.list_referenced(us.context.meta.view.iam(Entity.USER, USER)) == ["guard", "readonly"]
+    assert Entity.POLICY.list_referenced(us.context.meta.view.iam_attributes(Entity.USER, USER)) == [
+        "guard",
+        "readonly",
+    ]
     assert await key.put(f"{BUCKET}/k") == DENIED
     await eu.admin("DetachIamPolicy", name="guard", users=[USER])
     assert await key.put(f"{BUCKET}/k") == OK
