@@ -25,14 +25,19 @@ CACHE = ROOT / "dist" / "proof"
 PATCHES = Path(__file__).with_name("patches")
 PACKED = ("dwd", "dwctl", "docs", "pyproject.toml", "README.md", "LICENSE")
 
-COMMITS = {"1.0.0": "7b550ad2", "1.1.0": "3fa7dffb", "1.2.0": "02b5cd89", "1.3.0": "c33f78fb", "1.4.0": "de12a7d8"}
+COMMITS = {
+    "1.0.0": "7b550ad2",
+    "1.1.0": "3fa7dffb",
+    "1.2.0": "02b5cd89",
+    "1.3.0": "c33f78fb",
+    "1.4.0": "de12a7d8",
+    "1.5.0": "2c381da9b",
+}
 """One release of each earlier series, the oldest first."""
-FIRST, SECOND = "1.0.0", "1.1.0"
-"""The first knows no upgrades, so the step to the second is unlike all later ones."""
 TAGGED = list(COMMITS)[-1]
 """It is of the series before this tree's, so a rolling upgrade begins there."""
 THIS = str(THIS_RELEASE)
-NEXT = "2.0.0"
+NEXT = "2.1.0"
 SLOW, LEAKING, CRASHING, FAILING = (f"{THIS_RELEASE.series}.{THIS_RELEASE.patch + step}" for step in range(1, 5))
 PATCHED = {NEXT: "next", SLOW: "slow", LEAKING: "leaking", CRASHING: "crashing", FAILING: "failing"}
 """The releases that were never made, with the names of their patches."""

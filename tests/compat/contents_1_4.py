@@ -59,7 +59,7 @@ def store_iam_user(region: Region, key: dict[str, str]) -> None:
 def require_all(region: Region, facts: dict[str, Any]) -> None:
     """Checks a region, or the cluster that is restored from the first region's backup."""
     _require_ldap(region, facts["ldap"]["settings"])
-    _require_revocations(region)
+    require_revocations(region, KNOWN_REVOCATIONS[region.name])
     iam = _connect_iam(region, facts["key_of_ann"])
     user = iam.get_user(UserName=IAM_USER)["User"]
     assert (user["Path"], user["Tags"]) == (IAM_PATH, IAM_TAGS)
@@ -80,9 +80,9 @@ def _require_ldap(region: Region, settings: dict[str, Any]) -> None:
     assert _plan(region, "ldap", entries, "another password")["changes"] != []
 
 
-def _require_revocations(region: Region) -> None:
+def require_revocations(region: Region, key_ids: tuple[str, ...]) -> None:
     """A cluster file can bring the keys back only with another secret."""
-    entries = {key_id: {"user": "ann"} for key_id in KNOWN_REVOCATIONS[region.name]}
+    entries = {key_id: {"user": "ann"} for key_id in key_ids}
     assert _plan(region, "keys", entries, LEAKED_SECRET)["changes"] == []
     changes = _plan(region, "keys", entries, "a-secret-that-is-new")["changes"]
     assert {change["name"] for change in changes} == set(entries)

@@ -1,9 +1,9 @@
-"""Keeps the surface, the examples, the runbooks and the data of a release in tests/compat/kept.
+"""Keeps the surface, the data and the state hashes of a release in tests/compat/kept.
 
     python -m tests.compat.keep COMMIT
 
 The kept releases are the commits 2b94c24 (0.1.0), 7b550ad2 (1.0.0), 3fa7dffb (1.1.0), 02b5cd89 (1.2.0),
-c33f78fb (1.3.0) and de12a7d8 (1.4.0). It writes only the files that are missing.
+c33f78fb (1.3.0), de12a7d8 (1.4.0) and 2c381da9b (1.5.0). It writes only the files that are missing.
 It needs git, GNU tar, faketime and moto, which `make s3` installs.
 The data is made under a clock that is far behind. So whatever expires or is collected with time has done so before the
 data is first tested, and cannot surprise a test years later.
@@ -22,8 +22,8 @@ import tempfile
 from importlib.metadata import distributions
 from pathlib import Path
 
-from tests.compat.programs import keep_programs
-from tests.compat.releases import DATA, EXAMPLE_SUFFIX, KEPT, PYTHON_NAMES, SURFACE, kept_examples
+from tests.compat.make_data import MAKERS
+from tests.compat.releases import KEPT, STATE_HASHES, SURFACE
 
 ROOT = Path(__file__).resolve().parents[2]
 DAYS_BEHIND = 700
@@ -41,21 +41,12 @@ def keep(commit: str, source: Path) -> None:
     kept.mkdir(exist_ok=True)
     if not (kept / SURFACE).exists():
         (kept / SURFACE).write_bytes(lzma.compress(_python("-m", "tools.surface", str(source), cwd=ROOT).encode()))
-    if not (kept / "modules.txt").exists():
-        paths = sorted(path.relative_to(source).with_suffix("") for path in source.glob("dw*/**/*.py"))
-        (kept / "modules.txt").write_text(
-            "".join(".".join(one.parts).removesuffix(".__init__") + "\n" for one in paths)
-        )
-    if not (kept / PYTHON_NAMES).exists():
-        listing = _python(str(Path(__file__).with_name("python_names.py")), cwd=source)
-        (kept / PYTHON_NAMES).write_bytes(lzma.compress(listing.encode()))
-    known = {path.read_bytes() for path in kept_examples()}
-    for example in source.glob("examples/[a-z]*.py"):
-        if example.read_bytes() not in known:
-            shutil.copyfile(example, kept / f"{example.stem}{EXAMPLE_SUFFIX}")
-    keep_programs(source, kept)
-    if not (kept / DATA).exists():
-        _keep_data(source, kept / DATA)
+    for name in MAKERS:
+        if not (kept / name).exists():
+            _keep_data(source, kept / name)
+    if not (kept / STATE_HASHES).exists():
+        replay = shutil.copy(Path(__file__).with_name("replay.py"), source)
+        (kept / STATE_HASHES).write_text(_python(str(replay), *map(str, sorted(KEPT.glob("*/*.tar.xz"))), cwd=source))
 
 
 def _install_locked(source: Path) -> None:
@@ -77,7 +68,7 @@ def _keep_data(source: Path, archive: Path) -> None:
             (folder / "sitecustomize.py").write_text(SLEEP)
         env = {"PYTHONPATH": site, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
         behind = ("faketime", "-m", "-f", f"-{DAYS_BEHIND}d")
-        making = (sys.executable, "-m", "tests.compat.make_data", str(source), data)
+        making = (sys.executable, "-m", "tests.compat.make_data", archive.name, str(source), data)
         subprocess.run([*behind, *making], cwd=ROOT, env=os.environ | env, check=True)
         _pack(Path(data), archive)
 

@@ -1,6 +1,6 @@
 """Has the daemons of a release make the data that is kept of it. `tests.compat.keep` runs this under faketime.
 
-    python -m tests.compat.make_data SOURCE DIRECTORY
+    python -m tests.compat.make_data ARCHIVE_NAME SOURCE DIRECTORY
 
 The keys in that data guard nothing: the clusters live for a minute, on loopback.
 """
@@ -11,19 +11,24 @@ import json
 import shutil
 import signal
 import sys
+from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from dwd.base.releases import Release
-from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4
-from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region
+from dwd.runtime.clock import SystemClock
+from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4, contents_1_5
+from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
+from tests.compat.releases import DATA, RELEASES, THREE_NODES, UNFINALIZED, UPGRADED
 from tests.support.daemons.harness import dwd, until
+from tests.support.daemons.stored_data import issue_operator, recover_identity
 
 
 def make_data(source: Path, root: Path) -> None:
     """Fills `root`. The first region is killed, so that its last writes are only in its logs."""
-    release = Release.parse(dwd("--version", source=source).good().out.split()[-1])
+    release = _release_of(source)
     is_first_release, has_iam = release == Release(0, 1, 0), release >= Release(1, 2, 0)
     has_copy, has_ldap = release >= Release(1, 3, 0), release >= Release(1, 4, 0)
     regions = [Region(root / name, source=source) for name in (("eu",) if is_first_release else ("eu", "us"))]
@@ -62,6 +67,10 @@ def make_data(source: Path, root: Path) -> None:
             facts |= contents_1_4.store_ldap(first)
             contents_1_4.store_iam_user(first, facts["key_of_ann"])
             contents_1_4.store_revoked_key(first, contents_1_4.KEY_REVOKED_ALONE)
+        if release >= Release(1, 5, 0):
+            contents_1_5.store_changed_owner(first, s3)
+            contents_1_5.store_trash(first, s3)
+            facts["buckets"].append(contents_1_5.GIVEN)
         if not is_first_release:
             facts["buckets"].append(contents.VERSIONED)
             facts |= _use_later_features(first, regions[1], facts)
@@ -70,19 +79,96 @@ def make_data(source: Path, root: Path) -> None:
         if has_copy:
             contents_1_3.await_metadata_copy(first)
         daemons[0].end(signal.SIGKILL)
-    for region in regions:
-        (region.root / "dwd.log").unlink()
-        shutil.rmtree(region.operator)
-        shutil.rmtree(region.root / "home", ignore_errors=True)
-    (root / FACTS).write_text(json.dumps(facts, indent=1))
+    _finish(root, regions, facts)
+
+
+def continue_data(source: Path, root: Path, *, finalizing: bool) -> None:
+    """Runs the kept store of an earlier release and writes to it. Its backup stays with that release."""
+    before = [release for release in RELEASES if Release.parse(release) < _release_of(source)][-1]
+    facts = unpack("1.1.0" if finalizing else before, root)
+    shutil.rmtree(root / REPOSITORY)
+    (root / REPOSITORY_KEY).unlink()
+    regions = relocated(root, facts, source=source)
+    first = regions[0]
+    with ExitStack() as stack:
+        for region in regions:
+            recover_identity(region)
+        daemons = [stack.enter_context(region.daemon()) for region in regions]
+        for region, daemon in zip(regions, daemons, strict=True):
+            region.wait_ready(daemon)
+            issue_operator(region, "upgrader")
+        for region in regions if finalizing else ():
+            until("it is finalized", lambda region=region: region.dwctl("upgrade", "finalize", "--yes").good())
+        s3 = first.client(facts["key"])
+        for bucket in contents.BUCKETS:
+            s3.put_object(Bucket=bucket, Key="continued", Body=contents.body(bucket, contents.SIZES["small"]))
+            s3.delete_object(Bucket=bucket, Key="inline" if bucket == "encrypted" else "empty")
+        first.dwctl("geo", "sync", "--wait").good()
+        facts["objects"] = contents.describe(s3, facts["buckets"])
+        daemons[0].end(signal.SIGKILL)
+    _finish(root, regions, facts | {"places": {one.name: one.places() for one in regions}})
+
+
+def make_three_nodes(source: Path, root: Path) -> None:
+    """Fills `root` with a cluster whose shards were split and merged. All nodes are killed, the last one earlier."""
+    nodes = [Region(root / name, source=source) for name in ("n1", "n2", "n3")]
+    first = nodes[0]
+    first.dwd("init", "--cluster-name", "three", "--shards", "1").good()
+    facts: dict[str, Any] = {"places": {one.name: one.places() for one in nodes}, "key": first.s3_settings()}
+    s3 = first.client(facts["key"])
+    with ExitStack() as stack:
+        daemons = []
+        for node in nodes:
+            if node is not first:
+                node.dwd("join", first.dwctl("node", "join-token").good().json["token"]).good()
+            daemons.append(stack.enter_context(node.daemon()))
+            node.wait_ready(daemons[-1])
+        until("all nodes vote and store", lambda: _has_devices(first, len(nodes)) and _has_voters(first, len(nodes)))
+        first.dwctl("keyring", "create", "payroll").good()
+        facts |= _make_accounts(first) | {"is_one_cluster": True, "buckets": list(contents.BUCKETS)}
+        contents.store_objects(first, s3)
+        for key in ("copies/large", "compressed/large"):
+            until("it is split", lambda key=key: _reshard(first, "split", "--at", key))
+        until("it is merged", lambda: _reshard(first, "merge"))
+        daemons.pop().end(signal.SIGKILL)
+        for bucket in contents.BUCKETS:
+            until("it is stored", partial(s3.put_object, Bucket=bucket, Key="last", Body=contents.body("last", 900)))
+        facts["objects"] = contents.describe(s3, facts["buckets"])
+        for daemon in daemons:
+            daemon.end(signal.SIGKILL)
+    _finish(root, nodes, facts)
+
+
+def _reshard(node: Region, verb: str, *options: str) -> Any:
+    """Splits or merges the first shard."""
+    shard = node.dwctl("shard", "list").good().json["shards"][0]
+    return node.dwctl("shard", verb, str(shard["group"]), *options, "--yes").good()
+
+
+def _finish(root: Path, nodes: list[Region], facts: dict[str, Any]) -> None:
+    for node in nodes:
+        (node.root / "dwd.log").unlink()
+        shutil.rmtree(node.operator, ignore_errors=True)
+        shutil.rmtree(node.root / "home", ignore_errors=True)
+    (root / FACTS).write_text(json.dumps(facts | {"unix_ms": SystemClock().unix_ms()}, indent=1))
+
+
+def _release_of(source: Path) -> Release:
+    return Release.parse(dwd("--version", source=source).good().out.split()[-1])
 
 
 def _postgres_section(source: Path) -> str:
     return "postgres" if "[postgres]" in dwd("config", source=source).good().out else "sql"
 
 
-def _has_devices(region: Region) -> bool:
-    return [one["state"] for one in region.dwctl("device", "list").good().json["devices"]] == ["active"] * DEVICES
+def _has_devices(region: Region, nodes: int = 1) -> bool:
+    states = [one["state"] for one in region.dwctl("device", "list").good().json["devices"]]
+    return states == ["active"] * DEVICES * nodes
+
+
+def _has_voters(node: Region, count: int) -> bool:
+    groups = node.dwctl("cluster", "status").good().json["groups"]
+    return all([member["role"] for member in group["members"]] == ["voter"] * count for group in groups)
 
 
 def _make_accounts(region: Region) -> dict[str, Any]:
@@ -123,5 +209,12 @@ def _use_later_features(first: Region, second: Region, facts: dict[str, Any]) ->
     }
 
 
+MAKERS: dict[str, Callable[[Path, Path], None]] = {
+    DATA: make_data,
+    UNFINALIZED: partial(continue_data, finalizing=False),
+    UPGRADED: partial(continue_data, finalizing=True),
+    THREE_NODES: make_three_nodes,
+}
+
 if __name__ == "__main__":
-    make_data(*map(Path, sys.argv[1:]))
+    MAKERS[sys.argv[1]](*map(Path, sys.argv[2:]))

@@ -1,8 +1,9 @@
-"""The clusters of the kept data. Each has one node with three devices, and from 1.0.0 on is a region."""
+"""The nodes of the kept data. Each has three devices, and most are a region of their own."""
 
 from __future__ import annotations
 
 import json
+import re
 import tarfile
 from contextlib import closing
 from http.client import HTTPConnection
@@ -23,7 +24,7 @@ DEVICES = 3
 
 
 class Region(Node):
-    """A cluster of one node in `root`, which listens on ports that are free now."""
+    """A node in `root`, which listens on ports that are free now."""
 
     def __init__(self, root: Path, *, source: Path | None = None) -> None:
         self.regions = f"127.0.0.1:{free_ports(1)[0]}"
@@ -72,9 +73,9 @@ class Region(Node):
         return [line for line in lines if '"level":"error"' in line or '"state":"failed"' in line]
 
 
-def unpack(release: str, root: Path) -> dict[str, Any]:
+def unpack(release: str, root: Path, archive_name: str = DATA) -> dict[str, Any]:
     """Writes the kept files of a release below `root`. Returns what that release said about their contents."""
-    with tarfile.open(KEPT / release / DATA) as archive:
+    with tarfile.open(KEPT / release / archive_name) as archive:
         archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
         archive.extractall(root)
     facts: dict[str, Any] = json.loads((root / FACTS).read_text())
@@ -82,15 +83,18 @@ def unpack(release: str, root: Path) -> dict[str, Any]:
 
 
 def relocated(root: Path, facts: dict[str, Any], *, source: Path | None = None) -> list[Region]:
-    """Returns the unpacked regions. Their settings files are those of the release, with new paths and ports."""
+    """Returns the unpacked nodes. Their settings files are those of the release, with new paths and ports."""
     regions = [Region(root / name, source=source) for name in facts["places"]]
     for region in regions:
-        text = region.config.read_text()
+        text = re.sub(r"\[cluster\]\n.*\n", "", region.config.read_text())
         for name, place in facts["places"][region.name].items():  # in two passes, as a new port may be an old one
             text = text.replace(place, f"<{name}>")
         for name, place in region.places().items():
             text = text.replace(f"<{name}>", place)
-        if others := [f"{other.name}={other.regions}" for other in regions if other is not region]:
-            text += f"[cluster]\nregion_proxies = {json.dumps(others)}\n"
+        others = [other for other in regions if other is not region]
+        if facts.get("is_one_cluster"):
+            text += f"[cluster]\nseeds = {json.dumps([other.grpc for other in others])}\n"
+        elif others:
+            text += f"[cluster]\nregion_proxies = {json.dumps([f'{one.name}={one.regions}' for one in others])}\n"
         region.config.write_text(text)
     return regions

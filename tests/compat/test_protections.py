@@ -43,7 +43,7 @@ def require_enforced(s3: Any) -> None:
 
 def test_protections_of_1_1_are_whole_after_the_upgrade_and_outlive_their_buckets(tmp_path: Path) -> None:
     (source := tmp_path / "tagged").mkdir()
-    wheels.export_commit(require_tag(wheels.SECOND), source)
+    wheels.export_commit(require_tag("1.1.0"), source)
     compileall.compile_dir(source, quiet=1)
     region = Region(tmp_path / "node", source=source)
     region.init()

@@ -1,9 +1,7 @@
-"""The backup repositories of all releases are read, continued and pruned, and release 1.3 gets what it can read."""
+"""The backup repositories of all releases are read, continued and pruned."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import tarfile
 from dataclasses import replace
 from pathlib import Path
@@ -21,10 +19,8 @@ from dwd.features.backup.repository.repack import repack_tree
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.writer import open_writer
-from perf.upgrade import wheels
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY
 from tests.compat.releases import DATA, KEPT, RELEASES
-from tests.support.daemons.upgrading import require_tag
 from tests.support.fakes.backup_data import back_up, change, put_blobs, version
 
 pytestmark = pytest.mark.slow
@@ -100,22 +96,3 @@ async def test_repository_of_a_release_is_read_continued_and_pruned(release, tmp
     await prune_all_but(tmp_path, third)
     assert (third.content_root, await read_backup(tmp_path, third)) == (kept.content_root, before)
     assert {file.suffix for file in tmp_path.glob(f"{REPOSITORY}/pages/*")} == {".run"}
-
-
-@pytest.mark.campaign
-async def test_release_1_3_reads_backups_until_the_upgrade_is_finalized_and_then_refuses(tmp_path):
-    def verify_with_release():
-        place = (str(tmp_path / REPOSITORY), "--identity", str(tmp_path / REPOSITORY_KEY))
-        command = [sys.executable, "-m", "dwctl.main", "backup", "open", *place, "--verify"]
-        return subprocess.run(command, cwd=source, capture_output=True, text=True, check=False)
-
-    (source := tmp_path / "source").mkdir()
-    wheels.export_commit(require_tag("1.3.0"), source)
-    unpack_repository("1.3.0", tmp_path)
-    kept = (await Reader(await reopen(tmp_path, "lister")).manifests())[-1]
-    second = await continue_backups(tmp_path, kept, [change(0, one) for one in ADDED], newest_format=1)
-    await (repository := await reopen(tmp_path, "pruner")).start_generation(repository.config.owner)
-    assert "SUCCESSFUL" in verify_with_release().stdout
-    await continue_backups(tmp_path, second, [change(0, ADDED[0], removed=True)], newest_format=2)
-    refused = verify_with_release()
-    assert (refused.returncode != 0, "too new" in refused.stderr) == (True, True), refused

@@ -17,9 +17,9 @@ import pytest
 from dwctl.dev.layout import free_ports
 from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
-from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4
+from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4, contents_1_5
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
-from tests.compat.releases import KEPT, RELEASES, SURFACE
+from tests.compat.releases import KEPT, RELEASES, STORES, SURFACE
 from tests.support.daemons.clients import SIZES, client_at, content, verify
 from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.stored_data import finalize, running
@@ -39,9 +39,10 @@ def next_series(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
-def test_data_of_a_release_is_read_written_and_finalised(release: str, tmp_path: Path) -> None:
-    facts = unpack(release, tmp_path)
+@pytest.mark.parametrize("store", STORES)
+def test_data_of_a_release_is_read_written_and_finalised(store: str, tmp_path: Path) -> None:
+    release, archive_name = store.split("/")
+    facts = unpack(release, tmp_path, archive_name)
     regions = relocated(tmp_path, facts)
     with running(regions, expired=True):
         require_usable(regions, facts, THIS_SERIES.version)
@@ -105,7 +106,10 @@ def test_stopped_cluster_goes_to_the_next_series_from_every_release(
     regions[0].source = None
     before = hashes_of_files(regions[0].root)
     refused = regions[0].dwd("run")
-    assert (refused.code != 0, "finalized at dwd 2.0" in refused.err) == (True, True), refused
+    assert (refused.code != 0, f"finalized at dwd {Release.parse(wheels.NEXT).series}" in refused.err) == (
+        True,
+        True,
+    ), refused
     assert hashes_of_files(regions[0].root) == before
 
 
@@ -161,7 +165,7 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
         regions[-1].client(facts["key"]).put_object(Bucket=bucket, Key="new", Body=written[f"{bucket}/new"])
     s3.delete_object(Bucket="encrypted", Key="large")  # its copy has the same blocks
     del facts["objects"]["encrypted/large"]
-    for region in regions if len(regions) > 1 else ():
+    for region in regions if "audit" in facts else ():
         region.dwctl("geo", "sync", "--wait", "--timeout", "2m").good()
 
     for region in regions:
@@ -173,6 +177,8 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
             contents_1_2.require_all(region, facts)
         if "ldap" in facts:
             contents_1_4.require_all(region, facts)
+        if contents_1_5.GIVEN in facts["buckets"]:
+            contents_1_5.require_all(region, facts)
     if "ldap" in facts:
         contents_1_4.require_operator_roles(first, facts)
     if "runbook" in facts:
@@ -199,6 +205,8 @@ def require_restorable(release: str, root: Path, source: Path | None) -> None:
             contents_1_3.require_runbook(region)
         if "ldap" in facts:
             contents_1_4.require_all(region, facts)
+        if contents_1_5.GIVEN in facts["buckets"]:
+            contents_1_5.require_all(region, facts)
 
 
 def restore_jobs(region: Region) -> list[str]:

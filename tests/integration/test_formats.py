@@ -17,7 +17,7 @@ import pytest
 from dwd.base.releases import THIS, THIS_SERIES
 from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.os_files import OsFiles
-from perf.upgrade.wheels import COMMITS, FIRST, ROOT, TAGGED, export_commit
+from perf.upgrade.wheels import COMMITS, ROOT, TAGGED, export_commit
 from tests.golden import nodes as golden
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import run, until
@@ -103,6 +103,7 @@ def test_daemon_migrates_at_its_start_and_back_at_its_stop(tmp_path: Path) -> No
     node.dwd("check-config").good()
 
 
+@pytest.mark.parametrize("past", [TAGGED], indirect=True)
 def test_tagged_release_goes_on_when_this_tree_has_tried_and_run_its_data(
     past: str, tagged: Path, tmp_path: Path
 ) -> None:
@@ -159,8 +160,3 @@ def test_tagged_release_says_why_it_neither_starts_nor_joins_when_the_cluster_is
     assert refused.code
     assert f"finalized at dwd {THIS_SERIES.name}" in refused.err.replace("finalised", "finalized")
     assert {path: path.stat().st_mtime_ns for path in node.data.rglob("*")} == before
-    if past == FIRST:  # later releases learn the version from the other nodes when their data is gone
-        shutil.rmtree(node.data)
-        emptied = node.dwd("run")
-        assert emptied.code
-        assert f"(finalised at dwd {THIS_SERIES.name})" in emptied.err

@@ -18,9 +18,9 @@ from botocore.exceptions import ClientError
 
 from dwd.base.exits import Exit
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
-from perf.upgrade.wheels import FIRST, export_commit
+from perf.upgrade.wheels import export_commit
 from tests.support.daemons.clients import SIZES, Load, bucket, client_at, content, verify
-from tests.support.daemons.harness import Cluster, dwd, empty, until
+from tests.support.daemons.harness import Cluster, empty, until
 from tests.support.daemons.install import Node
 from tests.support.daemons.snapshots import AWAY, BODY_BYTES, catch_up_by_snapshot, write
 from tests.support.daemons.upgrading import obeying_switch, require_tag
@@ -290,18 +290,3 @@ def test_nodes_of_both_kinds_catch_up_from_each_others_snapshots(make_cluster, e
             verify(cluster, name, {f"k{number:05d}": BODY_BYTES for number in numbers})
         assert mixed.versions() == UNFINALIZED
     assert [line for node in cluster.names for line in mixed.complaints(node)] == []
-
-
-@pytest.mark.campaign
-def test_daemon_refuses_to_start_when_a_running_node_is_two_series_older(make_cluster, tmp_path_factory) -> None:
-    first = source_of(require_tag(FIRST), tmp_path_factory.mktemp("first"))
-    cluster = make_cluster(2, source=first)
-    cluster.act("stop", "n2")
-    refused = dwd("run", "--config", str(cluster.config("n2")))
-    assert refused.code != 0
-    assert f"node n1 runs dwd {FIRST}" in refused.err
-    cluster.act("start", "n2")  # the old release still opens its data
-    cluster.act("stop", "n2", "n1")
-    cluster.source = None
-    cluster.start_all(cluster.names)
-    cluster.wait_healthy()

@@ -13,7 +13,7 @@ import pytest
 
 from dwctl.dev.cluster import fetch_http_status
 from perf.upgrade.lab import Lab, outcome, stock
-from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
+from perf.upgrade.wheels import NEXT, TAGGED, THIS
 from tests.support.daemons.balancer import Writers, balancing
 from tests.support.daemons.clients import content
 from tests.support.daemons.federation import Federation, federation
@@ -32,7 +32,7 @@ QUICKLY = (*ALONE, "--soak", "0s", "--drain", "0s", "--yes")
 def two_regions(root: Path, release: str, later: str) -> Iterator[tuple[Federation, Lab, Lab]]:
     slots = stock(release, later)
     with (
-        obeying_switch(release, later),
+        obeying_switch(),
         federation(root, options=("--slots", str(slots), "--release", release)) as world,
     ):
         world.bucket("shop")
@@ -103,15 +103,6 @@ def test_clients_follow_the_weights_and_never_fail_when_both_regions_are_upgrade
         for key, size in writers.written.items():
             for name in world.s3:
                 world.arrives(name, "shop", key, content(key, size))
-
-
-def test_region_of_the_first_release_is_found_too_old_for_an_upgrade_of_regions(tmp_path: Path) -> None:
-    require_tag(FIRST)
-    with two_regions(tmp_path / "world", FIRST, SECOND) as (world, eu, _):
-        eu.activate("n1", SECOND)
-        await_release(eu, SECOND)
-        start = ("upgrade", "regions", "start", SECOND, *QUICKLY)
-        until("us is found too old", lambda: "upgrade.region_too_old" in world.dwctl("eu", *start).err)
 
 
 def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_again(tmp_path: Path) -> None:

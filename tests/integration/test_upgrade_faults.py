@@ -12,7 +12,7 @@ import pytest
 
 from dwd.features.upgrade.core.values import Stage
 from perf.upgrade.lab import Lab
-from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
+from perf.upgrade.wheels import NEXT, TAGGED, THIS
 from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
@@ -61,18 +61,6 @@ def test_upgrade_and_rollback_go_on_when_the_changing_node_is_killed(tmp_path: P
         lab.kill_and_start(await_stage(lab, stage, back=True))
         await_release(lab, TAGGED)
         assert phase(await_rest(lab)) == "rolled back"
-
-
-def test_last_node_of_a_rollback_goes_back_when_it_is_killed_after_the_job(tmp_path: Path) -> None:
-    """Only a rollback to the first release has such a node. Its daemons are of 1.1, its supervisor of this tree."""
-    with serving(tmp_path, FIRST, SECOND) as (lab, _):
-        lab.activate("n1", SECOND)
-        lab.await_whole()
-        lab.ask("upgrade", "start", SECOND, *AT_ONCE)
-        lab.ask("upgrade", "rollback", "--yes", "--no-wait")
-        ended = await_upgrade(lab, "the job has ended", lambda found: phase(found) == "rolled back" and found)
-        lab.kill_and_start(next((one["name"] for one in ended["nodes"] if one["release"] != FIRST), "n1"))
-        await_release(lab, FIRST)
 
 
 @pytest.mark.parametrize(("harm", "cure"), [("kill", "start"), ("pause", "resume")])

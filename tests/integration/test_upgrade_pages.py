@@ -1,4 +1,4 @@
-"""The pages about upgrading and rolling back, typed as they stand, from real past releases to this tree."""
+"""The pages about upgrading and rolling back, typed as they stand, from the last release to this tree."""
 
 from __future__ import annotations
 
@@ -6,16 +6,14 @@ import re
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
-from itertools import dropwhile
 from pathlib import Path
 
 import pytest
 
-from dwd.base.releases import series_for_active_version
 from perf.upgrade.lab import Lab, dwd, lock_shelf
-from perf.upgrade.wheels import FIRST, SECOND, TAGGED, THIS, wheel
+from perf.upgrade.wheels import TAGGED, THIS, wheel
 from tests.integration.reader import Step, steps
-from tests.support.daemons.upgrading import RATE, SPARSE_RATE, require_no_failure, serving, versions
+from tests.support.daemons.upgrading import RATE, SPARSE_RATE, require_no_failure, serving
 from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
@@ -26,11 +24,6 @@ ADDED = {"plan": ORDER, "start": (*ORDER, "--yes"), "finalize": ("--yes",), "rol
 
 def read_steps_to_this_tree(section: str) -> list[Step]:
     return [replace(step, command=re.sub(r"\d+\.\d+\.\d+", THIS, step.command)) for step in steps(section)]
-
-
-def read_steps_from_first_release() -> list[Step]:
-    """Omits the steps that set up a supervisor, which the lab's nodes already have."""
-    return list(dropwhile(lambda step: "dwctl wait" not in step.command, steps("upgrade-from-10")))
 
 
 def type_steps(lab: Lab, typed: Iterable[Step]) -> None:
@@ -68,17 +61,5 @@ def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
         assert [one["stage"] for one in status["passages"]] == ["done"] * 3
         type_steps(lab, steps("roll-back-an-upgrade"))
         assert set(lab.releases().values()) == {TAGGED}
-        lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
-    require_no_failure(traffic)
-
-
-def test_section_about_the_first_release_works_and_can_be_rolled_back(tmp_path: Path) -> None:
-    """The daemons are past releases. The supervisors, `dwd slot` and dwctl are of this tree."""
-    with serving(tmp_path, FIRST, SECOND) as (lab, traffic):
-        type_steps(lab, read_steps_from_first_release())
-        assert {series_for_active_version(version).name for version in versions(lab)} == {"1.1"}
-        assert lab.ask("upgrade", "status")["way_back"].startswith("open: a rollback undoes")
-        type_steps(lab, steps("roll-back-an-upgrade"))
-        assert set(lab.releases().values()) == {FIRST}
         lab.ask("wait", "upgrade=rolled-back", "--timeout", "1m")
     require_no_failure(traffic)

@@ -1,4 +1,4 @@
-"""The directory and revoked keys last through a rolling upgrade and its rollback, beside a region on release 1.4."""
+"""The directory and revoked keys last through a rolling upgrade and its rollback, beside a region that stays behind."""
 
 import json
 from types import SimpleNamespace
@@ -51,7 +51,7 @@ def test_directory_and_revocations_hold_in_both_regions_at_every_step(tmp_path):
     slots, revoked = stock(TAGGED, THIS), []
     with (
         run_slapd(tmp_path / "slapd", person("ann") + group("staff", person_dn("ann"))) as slapd,
-        obeying_switch(TAGGED, THIS),
+        obeying_switch(),
         founded(tmp_path / "eu", slots, TAGGED, nodes=3) as eu,
         founded(tmp_path / "us", slots, TAGGED, nodes=1) as us,
     ):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import sys
 import zipfile
 from contextlib import closing, suppress
@@ -18,8 +17,7 @@ from perf.harness.federation import store_of
 from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, founded, outcome, stock
-from perf.upgrade.traffic import Traffic
-from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
+from perf.upgrade.wheels import CRASHING, FAILING, LEAKING, NEXT, SLOW, TAGGED, THIS
 from tests.support import child_processes
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.upgrading import (
@@ -85,26 +83,18 @@ def test_no_request_fails_when_the_tagged_release_is_upgraded_taken_back_and_fin
     assert most_away(absences(traffic.seen)) == 1
 
 
-def test_two_nodes_are_upgraded_from_the_tagged_release_and_then_without_interruption(tmp_path: Path) -> None:
+def test_two_nodes_are_upgraded_from_the_tagged_release_without_interruption(tmp_path: Path) -> None:
     require_tag()
-    with obeying_switch(), founded(tmp_path / "lab", stock(TAGGED, THIS, NEXT), TAGGED, nodes=2) as lab:
-        with lab.traffic(RATE) as earlier:
-            await_requests(earlier)
-        lab.ask("upgrade", "start", THIS, "--waive", "quorum", *AT_ONCE)  # its voter cannot hand over the vote
-        await_release(lab, THIS)
-        lab.ask("upgrade", "finalize", "--yes")
-        assert "blocks.one_node_writes" in json.dumps(lab.ask("upgrade", "plan", NEXT, "--waive", "backups"))
+    with obeying_switch(), founded(tmp_path / "lab", stock(TAGGED, THIS), TAGGED, nodes=2) as lab:
         lab.ask("settings", "set", "blocks.one_node_writes=on")
-        lab.ask("wait", "cluster=healthy", "heal=done")
-        assert earlier.read_back()
-        lab.ask("bucket", "create", "later")
-        with Traffic(lab.document, "later", rate=RATE) as later:
-            await_requests(later)
-            upgrade(lab, NEXT)
-            await_requests(later)
-        require_no_failure(later)
-        assert later.read_back()
-        assert earlier.seen.wrong == later.seen.wrong == []
+        with lab.traffic(RATE) as traffic:
+            await_requests(traffic)
+            upgrade(lab, THIS)
+            lab.ask("upgrade", "finalize", "--yes")
+            await_requests(traffic)
+        require_no_failure(traffic)
+        assert traffic.read_back()
+        assert traffic.seen.wrong == []
 
 
 def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_that(tmp_path: Path) -> None:
@@ -114,7 +104,7 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         restart(lab, "n2")
         refused = lab.activate("n2", TAGGED, check=False)
         assert refused.returncode
-        assert re.search("finali[sz]ed", refused.stderr)  # the tagged release has the former spelling
+        assert "finalized" in refused.stderr
         lab.await_whole()
         assert lab.ask("slo", "explain", "availability")["standing"]["downtime_seconds"] == 0
         roll_back(lab, TAGGED)
@@ -139,7 +129,6 @@ def test_one_repository_continues_through_mixed_releases_a_rollback_and_finalizi
             lab.ask("backup", "verify", "vault", "--depth", "content")
             lab.ask("restore", "vault", "--bucket", "saved", "--to-bucket", stage, "--yes")
             assert {key: s3.get_object(Bucket=stage, Key=key)["Body"].read() for key in bodies} == bodies
-            assert any((tmp_path / "vault").rglob("*.root")) == (stage == "finalized")
 
         back_up_and_restore("tagged")
         lab.activate("n1", THIS)
@@ -187,14 +176,6 @@ def test_series_cannot_be_skipped_while_the_cluster_runs(tmp_path: Path) -> None
         blocked = lab.ask("upgrade", "start", NEXT, *AT_ONCE, code=BLOCKED)
         assert "versions" in blocked["error"]["message"]
         assert lab.releases() == {"n1": THIS, "n2": TAGGED, "n3": TAGGED}
-
-
-def test_first_release_is_not_switched_to_this_tree_while_the_cluster_runs(tmp_path: Path) -> None:
-    with serving(tmp_path, FIRST, THIS) as (lab, _):
-        assert "dwd slot activate" in json.dumps(outcome(lab.dwctl("upgrade", "plan", THIS)))
-        refused = lab.activate("n1", THIS, check=False)
-        assert (bool(refused.returncode), "skipped" in refused.stderr) == (True, True), refused.stderr
-        assert set(lab.releases().values()) == {FIRST}
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ def import_dwd() -> None:
 
     main(lambda: None)
     with speed_up_imports():
-        for name in ("node.config.load", "node.main", "node.initialise", "node.joining", "node.check"):
+        for name in ("node.config.load", "node.main", "node.setup.initialise", "node.setup.join", "node.setup.check"):
             import_module(f"dwd.{name}")
     import_module("dwd.node.config.settings").Settings.model_rebuild()  # pydantic would do this in every fork
     import_libraries()

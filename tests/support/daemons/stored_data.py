@@ -18,23 +18,27 @@ def running(regions: list[Region], *, expired: bool = False) -> Iterator[None]:
     """Runs the daemons, which must log no error. `expired` certificates are replaced as the manual says."""
     with ExitStack() as stack:
         for region in regions if expired else ():
-            recovered = region.dwd("recover-identity", "--clock-is-right")
-            assert recovered.code == 0 or "recover.still_valid" in recovered.err  # those of 0.1.0 last until 2028
+            recover_identity(region)
         daemons = [stack.enter_context(region.daemon()) for region in regions]
         for region, daemon in zip(regions, daemons, strict=True):
             region.wait_ready(daemon)
-            if expired:
-                issue_operator(region)
+        for region in regions if expired else ():
+            issue_operator(region, f"heir-at-{region.name}")
         yield
         assert [daemon.end() for daemon in daemons] == [0] * len(daemons)
     assert [line for region in regions for line in region.errors() if SHORT_CERTIFICATE not in line] == []
 
 
-def issue_operator(region: Region) -> None:
+def recover_identity(region: Region) -> None:
+    recovered = region.dwd("recover-identity", "--clock-is-right")
+    assert recovered.code == 0 or "recover.still_valid" in recovered.err  # those of 0.1.0 last until 2028
+
+
+def issue_operator(region: Region, name: str) -> None:
     """A node on the data of 0.1.0 is ready a moment before it activates the version that has operators."""
 
     def attempt() -> Ran | None:
-        ran = region.dwd("operator-issue", "heir", "--role", "admin", "--out", str(region.operator))
+        ran = region.dwd("operator-issue", name, "--role", "admin", "--out", str(region.operator))
         return None if "meta.version_needed" in ran.err else ran
 
     until("the version is active", attempt).good()

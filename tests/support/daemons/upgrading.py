@@ -29,17 +29,14 @@ SPARSE_RATE = 3.0
 QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
 AT_ONCE = ("--soak", "0s", *QUICKLY)
 TAGGED_VERSION, THIS_VERSION, NEXT_VERSION = PREVIOUS_SERIES.version, THIS_SERIES.version, THIS_SERIES.version + 1
-WITHOUT_DEVICE_PROCESSES = frozenset({wheels.FIRST, wheels.SECOND})
-"""These releases reject the setting."""
 
 
 @contextmanager
-def obeying_switch(*releases: str) -> Iterator[None]:
-    """Gives the daemons that start in this block the child processes that all of these releases have."""
+def obeying_switch() -> Iterator[None]:
+    """Gives the daemons that start in this block their child processes."""
     with pytest.MonkeyPatch.context() as patch:
         for name, value in child_processes.daemon_environment().items():
-            if name != child_processes.DEVICES_VARIABLE or WITHOUT_DEVICE_PROCESSES.isdisjoint(releases):
-                patch.setenv(name, value)
+            patch.setenv(name, value)
         yield
 
 
@@ -50,10 +47,9 @@ def serving(root: Path, release: str, *later: str, nodes: int = 3, rate: float =
         require_tag(past)
     shown = Cluster(root / "lab", nodes)
     running.append(shown)
-    with obeying_switch(release, *later), founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
-        if release not in WITHOUT_DEVICE_PROCESSES:
-            for name in lab.names:
-                child_processes.require_running(processes.live_pid(DevFolder(root=lab.folder), name))
+    with obeying_switch(), founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
+        for name in lab.names:
+            child_processes.require_running(processes.live_pid(DevFolder(root=lab.folder), name))
         with lab.traffic(rate) as traffic:
             await_requests(traffic)
             yield lab, traffic
