@@ -1,20 +1,17 @@
-"""Each setting declares the version of the first release that has it."""
+"""A setting that the last release lacks declares the version from which it may be set."""
 
 from __future__ import annotations
 
 import lzma
 
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.releases import SERIES, THIS_SERIES, Release
+from dwd.base.releases import THIS_SERIES
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 
 
-def test_setting_declares_the_first_release_that_has_it() -> None:
-    versions = {series.name: series.version for series in SERIES if series.follows}
-    expected = dict.fromkeys(CATALOGUE, THIS_SERIES.version)
-    for release in reversed(RELEASES):
-        for line in lzma.decompress((KEPT / release / SURFACE).read_bytes()).decode().splitlines():
-            if line.startswith("setting "):
-                expected[line.split()[1]] = versions.get(Release.parse(release).series, 0)
+def test_only_a_new_setting_declares_a_version() -> None:
+    surface = lzma.decompress((KEPT / RELEASES[-1] / SURFACE).read_bytes()).decode().splitlines()
+    released = {line.split()[1] for line in surface if line.startswith("setting ")}
+    expected = {name: 0 if name in released else THIS_SERIES.version for name in CATALOGUE}
     declared = {name: setting.since for name, setting in CATALOGUE.items()}
-    assert declared == expected, "a new setting needs `since=gates.NAME`"
+    assert declared == expected, "a new setting needs `since=gates.NAME`, and a released one needs none"

@@ -46,7 +46,7 @@ def test_data_of_a_release_is_read_written_and_finalised(store: str, tmp_path: P
     regions = relocated(tmp_path, facts)
     with running(regions, expired=True):
         require_usable(regions, facts, THIS_SERIES.version)
-        require_standard_metrics(regions[0], release)
+        require_standard_metrics(regions[0])
 
 
 @pytest.mark.slow
@@ -243,9 +243,9 @@ def require_audit_log(region: Region, facts: dict[str, Any]) -> None:
     region.dwctl("audit", "verify", "--key", facts["audit_key"]).good()
 
 
-def require_standard_metrics(region: Region, release: str) -> None:
+def require_standard_metrics(region: Region) -> None:
     """These are not declared like the others, so only a daemon shows that they are served."""
-    surface = lzma.decompress((KEPT / release / SURFACE).read_bytes()).decode()
+    surface = lzma.decompress((KEPT / RELEASES[-1] / SURFACE).read_bytes()).decode()
     promised = set(re.findall(r"^metric ((?:process|python)_\w+) is a", surface, re.MULTILINE))
     assert promised <= set(re.findall(r"^\w+", region.metrics(), re.MULTILINE))
 
