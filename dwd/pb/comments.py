@@ -1524,7 +1524,6 @@ COMMENTS = {
     'dwd.admin.v1.Redundancy.blocks_degraded': 'The number of blocks with handoffs, missing fragments, or fragments on dead devices.',
     'dwd.admin.v1.Redundancy.blocks_degraded_min': 'A lower bound of `blocks_degraded`, which is also given while that is unknown.',
     'dwd.admin.v1.Redundancy.fully_redundant': 'True if all data is fully redundant. Also false if a bucket or the metadata has only one copy.',
-    'dwd.admin.v1.Redundancy.meaning': 'The setting `heal.fully_redundant`. With `repaired`, single copies count as fully redundant.',
     'dwd.admin.v1.Redundancy.single_copy_buckets': 'The number of buckets whose profile has no redundancy.',
     'dwd.admin.v1.Redundancy.stored': 'Absent if unknown.',
     'dwd.admin.v1.RefusedRequests': 'The requests of one key that were refused for one cause. The details are those of the last request.',

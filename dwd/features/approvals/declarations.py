@@ -78,7 +78,7 @@ _SETTINGS = _split_names("""
 audit.hot_period audit.quota audit.retention_years audit.seal_after autopilot.enabled autopilot.grace
 blocks.auto_convert blocks.default_profile blocks.tier classes.allowed_numbers classes.detect_percent
 compliance.directory_people compliance.hipaa compliance.incident_silence compliance.iso27001 compliance.logoff
-compliance.pci compliance.review_interval compliance.soc2 heal.fully_redundant layout.automatic
+compliance.pci compliance.review_interval compliance.soc2 layout.automatic
 notifications.outbox_bytes_max objects.default_compression objects.minio_compatible objects.new_buckets
 regions.fallback_endpoints regions.strong_deleted_keys_max regions.trial_budget regions.when_cut_off scrub.window
 security.brute_force.answer security.distributed.answer security.distributed.limit security.enumeration.answer

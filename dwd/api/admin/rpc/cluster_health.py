@@ -38,8 +38,7 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
     reply.reasons.extend(reasons)
     if reply.redundancy.HasField("blocks_degraded"):
         has_single_copies = reply.redundancy.single_copy_buckets or len(reply.nodes) == 1
-        is_unprotected = has_single_copies and reply.redundancy.meaning != "repaired"
-        reply.redundancy.fully_redundant = not (reply.redundancy.blocks_degraded or leaderless or is_unprotected)
+        reply.redundancy.fully_redundant = not (reply.redundancy.blocks_degraded or leaderless or has_single_copies)
     reply.health = "unavailable" if leaderless else "degraded" if reasons else "healthy"
     reply.reasons.extend(
         f"node {n.name or n.id} is {n.standing}" for n in reply.nodes if n.standing not in {"", "active"}

@@ -76,7 +76,7 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
     ):
         return
     redundancy.stored.CopyFrom(sum_protection([answer.redundancy.stored for answer in answers]))
-    if redundancy.stored.single_copy_blocks and redundancy.meaning != "repaired":
+    if redundancy.stored.single_copy_blocks:
         redundancy.fully_redundant = False
     if any(device.state == "unreachable" for device in reply.devices) and not redundancy.blocks_degraded:
         # The shard leaders may not have noticed the failure yet.

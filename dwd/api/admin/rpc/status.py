@@ -21,7 +21,6 @@ from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, count_buck
 from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.base.units import format_time_left
-from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
 from dwd.cluster.decommission.rpc.node_reports import decode_node_reports
 from dwd.cluster.survival.core.single_losses import NODE, WorstLoss, judge_single_losses
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -186,7 +185,6 @@ def merge_node_statuses(
     _add_quarantines(reply, replies)
     reply.catching_up.extend(list_catching_up(reply.groups, replies))
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
-    reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)
     assess_health(reply)
     add_protection(reply, replies.values())
 
@@ -211,7 +209,7 @@ async def _add_single_losses(context: AdminContext, reply: pb.ClusterStatusReply
     reply.if_lost.extend(map(encode_worst_loss, losses))
     findings = (finding for worst in losses if worst.level == NODE for finding in worst.verdict.findings)
     has_one_copy = any(finding.need is Need.METADATA and finding.outcome is Outcome.LOST for finding in findings)
-    if has_one_copy and reply.redundancy.fully_redundant and reply.redundancy.meaning != "repaired":
+    if has_one_copy and reply.redundancy.fully_redundant:
         reply.redundancy.fully_redundant = False
 
 

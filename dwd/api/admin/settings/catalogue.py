@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
-from dwd.blocks.healing.core.heal_settings import DEADLINE, EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
+from dwd.blocks.healing.core.heal_settings import DEADLINE, EXPOSURE_MINUTES, PACE
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.one_node_writes import ONE_NODE_WRITES
 from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
@@ -36,7 +36,6 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,
     EXPOSURE_MINUTES,
-    FULLY_REDUNDANT,
     GOAL,
     GRACE,
     MINIO_COMPATIBLE,

@@ -1,7 +1,7 @@
 """The cluster settings that control healing, which is the repair and rebalancing of blocks."""
 
 from dwd.base.settings.declaration import Level, Setting
-from dwd.base.settings.kinds import Duration, OneOf, OrWord, Size, Whole
+from dwd.base.settings.kinds import Duration, OrWord, Size, Whole
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, TIB
 
 PACE = Setting(
@@ -30,15 +30,5 @@ EXPOSURE_MINUTES = Setting(
     default=30,
     affects=(
         "How long a block can stay one failure away from being unreadable before `dwctl heal status` raises an alarm."
-    ),
-)
-FULLY_REDUNDANT = Setting(
-    name="heal.fully_redundant",
-    kind=OneOf({meaning: meaning for meaning in ("auto", "repaired", "protected")}),
-    default="auto",
-    affects=(
-        "Meaning of `fully_redundant` in the cluster status. repaired: no block awaits repair, as in dwd 1.1. "
-        "protected: in addition, nothing has only one copy. auto: protected, but repaired for a runbook that waits "
-        "after `device.drain` or `node.replace`, unless its next action lacks safety checks."
     ),
 )

@@ -21,7 +21,6 @@ from dwd.features.runbooks.core.admin_port import Verbs
 from dwd.features.runbooks.core.document import Node, read_document
 from dwd.features.runbooks.core.model import APPROVALS_MAX, JOB_KIND, Action, Parameter, Runbook, Step
 from dwd.features.runbooks.core.parameters import TYPES
-from dwd.features.runbooks.core.repair_waits import update_repair_waits
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.features.runbooks.core.templates import FILLED_BYTES_MAX, references, sole_expression, split_template
 
@@ -71,7 +70,7 @@ def lint(source: str, verbs: Verbs) -> tuple[Runbook | None, list[Problem]]:
     runbook = reader.parse_runbook(root)
     if reader.problems:
         return None, sorted(reader.problems)[:PROBLEMS_MAX]
-    return replace(runbook, steps=update_repair_waits(runbook.steps)), []
+    return runbook, []
 
 
 def parse(source: str, verbs: Verbs) -> Runbook:

@@ -1218,7 +1218,6 @@ class Redundancy(_message.Message):
     FULLY_REDUNDANT_FIELD_NUMBER: _builtins.int
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
-    MEANING_FIELD_NUMBER: _builtins.int
     BLOCKS_DEGRADED_MIN_FIELD_NUMBER: _builtins.int
     blocks: _builtins.int
     """The total number of blocks. Like the other optional fields, it is absent if unknown."""
@@ -1231,8 +1230,6 @@ class Redundancy(_message.Message):
     """True if all data is fully redundant. Also false if a bucket or the metadata has only one copy."""
     single_copy_buckets: _builtins.int
     """The number of buckets whose profile has no redundancy."""
-    meaning: _builtins.str
-    """The setting `heal.fully_redundant`. With `repaired`, single copies count as fully redundant."""
     blocks_degraded_min: _builtins.int
     """A lower bound of `blocks_degraded`, which is also given while that is unknown."""
     @_builtins.property
@@ -1249,12 +1246,11 @@ class Redundancy(_message.Message):
         fully_redundant: _builtins.bool | None = ...,
         single_copy_buckets: _builtins.int = ...,
         stored: Global___StoredProtection | None = ...,
-        meaning: _builtins.str = ...,
         blocks_degraded_min: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "blocks_degraded_min", b"blocks_degraded_min", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "meaning", b"meaning", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "blocks_degraded_min", b"blocks_degraded_min", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocks: _TypeAlias = _typing.Literal["blocks"]  # noqa: Y015
     _WhichOneofArgType__blocks: _TypeAlias = _typing.Literal["_blocks", b"_blocks"]  # noqa: Y015

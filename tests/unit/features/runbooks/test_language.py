@@ -22,37 +22,12 @@ from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 VERBS = list_jobs_and_methods()
 HEAD = "name: a\nparameters: {key: {secret: true}, n: {type: integer, required: true}, l: {type: list}}\nsteps:\n"
 BOMB = "[&a0 x, " + ", ".join(f"&a{n + 1} [{f'*a{n}, ' * 9}]" for n in range(12)) + "]"
-DRAIN = "{do: device.drain, with: {device: a}}"
 TEN = "[0,1,2,3,4,5,6,7,8,9]"
 
 
 @pytest.mark.parametrize("name", shipped())
 def test_shipped_runbook_is_valid(name: str) -> None:
     assert parse(shipped()[name], VERBS).name == name
-
-
-@pytest.mark.parametrize(
-    ("before", "timeout", "after", "is_guard"),
-    [
-        (DRAIN, "timeout: 1h", "{notify: done}", False),
-        (DRAIN, "timeout: 1h", "{do: device.retire, with: {device: a}}", False),
-        (DRAIN, "timeout: 1h", "{do: device.retire, with: {device: a}, force: true}", True),
-        (DRAIN, "timeout: 1h", "{run: 'true'}", True),
-        (DRAIN, "timeout: 1h", "{ask: Pull the disk}", True),
-        (DRAIN, "", "{notify: done}", True),
-        ("{wait: 1s}", "timeout: 1h", DRAIN, True),
-    ],
-)
-@pytest.mark.parametrize("meaning", ["auto", "repaired", "protected"])
-def test_only_a_guard_requires_full_redundancy_by_default(before, timeout, after, is_guard, meaning):
-    condition = "result.redundancy.fully_redundant && result.layout_epoch > 0"
-    check = f"{{id: whole, check: Admin/ClusterStatus, expect: {condition}, {timeout}}}"
-    (step,) = parse(f"{HEAD}- {before}\n- steps: [{check}]\n- {after}", VERBS).steps[1].children
-    status = ClusterStatusReply(layout_epoch=1, redundancy=Redundancy(blocks_degraded=0, single_copy_buckets=1))
-    status.redundancy.meaning = meaning
-    assess_health(status)
-    passes = {"auto": not is_guard, "repaired": True, "protected": False}[meaning]
-    assert evaluate_expression(step.expect, {"result": as_document(status), "steps": {}}) is passes
 
 
 @pytest.mark.parametrize("name", ["node-replacement", "array-rebuild"])

@@ -159,6 +159,16 @@ async def test_rollback_is_one_version_that_can_be_undone(desk: Desk) -> None:
             await desk.roll_back(to, name)
 
 
+async def test_stored_value_of_a_removed_setting_is_ignored(desk: Desk) -> None:
+    stored = ChangeSettings(edits=(SettingEdit(key="heal.fully_redundant", value="repaired"),), by="operator/ann")
+    await desk.context.meta.control(stored, deadline=desk.context.deadline())
+    await desk.set(PACE, "1MiB")
+    assert [name for _, _, name, *_ in await desk.history()] == [PACE, "heal.fully_redundant"]
+    assert moves(await desk.roll_back(0)) == [(PACE, "1MiB", "auto", "default")]
+    await desk.roll_back()
+    assert await desk.get(PACE) == ("1MiB", "cluster")
+
+
 async def test_rollback_leaves_a_framework_of_compliance_enabled(desk: Desk) -> None:
     await desk.set(PACE, "1MiB")
     enabling = ChangeSettings(edits=(SettingEdit(key="compliance.soc2", value="on"),), by="operator/ann", reason="")
