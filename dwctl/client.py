@@ -17,7 +17,7 @@ from dwctl.dial import Answering, Dial
 from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current_invocation
 from dwctl.output import chosen_output
-from dwctl.releases import describe_release_mismatch, is_older_release, unsupported_method_error
+from dwctl.releases import describe_release_mismatch, unsupported_method_error
 from dwctl.services import Services
 from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
@@ -89,11 +89,11 @@ class AdminClient(Services):
 
 
 @contextmanager
-def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None = None) -> Iterator[AdminClient]:
+def connect(context: ClusterContext, *, warned: set[str] | None = None) -> Iterator[AdminClient]:
     """Yields a client of the first node that responds, among those saved for the cluster in `context`.
 
-    Skips nodes whose release is older than `since`, and nodes that missed the cluster's last known recovery from quorum
-    loss. `warned` collects warnings, so that each is printed once.
+    Skips nodes that missed the cluster's last known recovery from quorum loss. `warned` collects warnings, so that
+    each is printed once.
 
     Raises whatever `load_credentials` raises, and Unavailable if no node responds. Raises SafetyRefused if all
     responding nodes missed the recovery. Raises Unauthenticated or InvalidArgument if retrying cannot help.
@@ -112,15 +112,11 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
         )
     addresses = [n.grpc for n in context.nodes]
     fenced: list[str] = []
-    too_old: list[str] = []
     with closing(_dial_nodes(context, credentials)) as nodes:
         for node in nodes:
             # A node that holds nothing yet says 0 and is passed over too: another one knows more.
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
                 fenced.append(node.address)
-                continue
-            if is_older_release(node.version, since):
-                too_old.append(node.address)
                 continue
             update_trusted_cas(context, node.authorities)
             if (warning := describe_release_mismatch(node.version)) and warning not in warned:
@@ -128,11 +124,6 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
                 chosen_output().note(warning)
             yield AdminClient(node.channel, node.address, context, node.version)
             return
-    if too_old:
-        message = f"all reachable nodes run a release older than {since} ({', '.join(too_old)})"
-        raise Unavailable(
-            "dwctl.only_earlier", message, hint="retry, or add a node with a newer release to the context"
-        )
     if fenced:
         raise SafetyRefused(
             "dwctl.only_fenced",

@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, suppress
 from dwctl import live_view
 from dwctl.errors import WaitTimeout
 from dwctl.session import STATUS_SECONDS, Client, cluster_status
-from dwctl.upgrades.discovery import fetch_upgrade_status
+from dwctl.upgrades.status import fetch_upgrade_status
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.quantities import normalize_duration, parse_duration

@@ -45,10 +45,5 @@ def unsupported_method_error(theirs: str, details: str) -> VersionRefused:
     )
 
 
-def is_older_release(theirs: str, release: str) -> bool:
-    """Returns whether `theirs` is older than `release`. An unknown release does not count as older."""
-    return () < _parse_release(theirs) < _parse_release(release)
-
-
 def _parse_release(release: str) -> tuple[int, ...]:
     return tuple(int(number) for number in re.findall(r"\d+", release)[:3])

@@ -80,6 +80,8 @@ THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
 PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES.follows)
 """The series before THIS_SERIES. A rolling upgrade to this binary must start from one of these two series."""
+OLDEST_SERVED_SERIES = next(series for series in SERIES if series.name == "1.5")
+"""The series whose formats all code outside the state machines assumes. An older store upgrades itself at its start."""
 
 
 def series_for_active_version(version: int) -> Series:

@@ -44,6 +44,7 @@ from dwd.meta.workers.deletion import DeletionWorker
 from dwd.meta.workers.leaderships import LeadershipWorker
 from dwd.meta.workers.liveness import LivenessWorker
 from dwd.meta.workers.membership import MembershipWorker
+from dwd.meta.workers.old_store import OldStoreUpgrader
 from dwd.meta.workers.scan import SCAN_PACE, ScanWorker
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.meta.workers.version import VersionWorker
@@ -75,6 +76,7 @@ from dwd.node.network import Network
 from dwd.node.object_workers import make_lifecycle_workers, make_notification_workers
 from dwd.node.objects import make_block_store, open_objects
 from dwd.node.regions import NodeRegions
+from dwd.node.serving.old_store import VersionBarrier
 from dwd.node.sharding import build_shard_context
 from dwd.node.steady_state import SteadyState, has_leader_contact
 from dwd.node.storage import Storage
@@ -98,7 +100,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Holds a node's workers. Call `start` once its addresses are known. Code for dwd 1.2 omits `disks` and `copy`."""
+    """Holds a node's workers. Call `start` once its addresses are known."""
 
     node_context: NodeContext
     network: Network
@@ -109,9 +111,10 @@ class Background:
     router: FragmentRouter
     catalogue: ClientCatalogue
     healing: HealContext
-    disks: DeviceMembership | None = None
+    disks: DeviceMembership
+    barrier: VersionBarrier
     is_setting_up: Callable[[], bool] = bool
-    """Returns whether S3 must still answer 503, because the first key and buckets may be missing."""
+    """Returns whether S3 must still answer 503, because the store is old, or its first key and buckets are missing."""
     reports: NodeBlockReports
     objects: ObjectService
     object_context: Context
@@ -127,7 +130,7 @@ class Background:
     tasks: Tasks
     workers: WorkerRunner
     finder: Finder
-    copy: MetadataCopy | None = None
+    copy: MetadataCopy
     metadata_disk: DiskMonitor | None = None
 
     @classmethod
@@ -159,6 +162,7 @@ class Background:
             connect_pins(node_context.identity.node_id, network, context, storage.fragments)
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
             workers = WorkerRunner(tasks, clock, node_context.rng)
+            barrier = VersionBarrier(metadata.client, workers, node_context.middleware)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
             jobs = JobStore(meta=metadata.client, kinds=(), clock=clock)
@@ -175,6 +179,7 @@ class Background:
                 catalogue=catalogue,
                 healing=healing,
                 disks=build_device_membership(storage, metadata.client, topology, router, clock, dead_after_ms),
+                barrier=barrier,
                 reports=_build_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),
@@ -304,10 +309,11 @@ class Background:
                 databases=self.metadata.databases,
                 meta=meta,
                 clock=clock,
-                before_end=self.copy.flush if self.copy else None,
+                before_end=self.copy.flush,
                 get_last_recovery=lambda: context.epochs.last_executed_order,
             ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
+            OldStoreUpgrader(host=host, client=meta, clock=clock),
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),
             wakes_on=WATCHED,
         )

@@ -50,6 +50,7 @@ from dwd.node.metadata_disk import start_disk_monitor, start_disk_workers
 from dwd.node.network import Network
 from dwd.node.ports import Ports
 from dwd.node.serving.listeners import Listeners
+from dwd.node.serving.old_store import VersionBarrier
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, upgrade_group_versions
 from dwd.node.setup.initialise import load_bootstrap
@@ -141,7 +142,7 @@ class Daemon:
         checks = {SET_UP_CHECK: self._explain_pending_setup} if self._pending_set_up else {}
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         serve_at = node_context.clock.monotonic() + SET_UP_SECONDS_MAX if bootstrap is None else math.inf
-        background = replace(background, is_setting_up=partial(self._is_setting_up, serve_at))
+        background = replace(background, is_setting_up=partial(self._is_setting_up, background.barrier, serve_at))
         listeners = self._listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
         if bootstrap is not None:
             await create_initial_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
@@ -210,8 +211,8 @@ class Daemon:
         _log.error("a node task failed", task=name)
         self._fail(error)
 
-    def _is_setting_up(self, serve_at: float) -> bool:
-        return self._pending_set_up is not None and self._ports.clock.monotonic() < serve_at
+    def _is_setting_up(self, barrier: VersionBarrier, serve_at: float) -> bool:
+        return barrier.is_closed or (self._pending_set_up is not None and self._ports.clock.monotonic() < serve_at)
 
     def _explain_pending_setup(self) -> str:
         return "the store is still being set up" if self._pending_set_up else ""

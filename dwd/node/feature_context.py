@@ -11,7 +11,6 @@ from dwd.api.admin.tokens import role_of_bearer
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
 from dwd.features.trash_space.disks import LocalDisks
-from dwd.meta.copy_status import CopyStatus
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background
@@ -94,7 +93,7 @@ def _list_components(background: Background) -> Iterator[object]:
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
     yield from (background.runner, background.failover, background.object_context)
-    yield background.copy.status if background.copy else CopyStatus(node.clock)
+    yield background.copy.status
     if (disk := background.metadata_disk) is not None:
         file_system = find_file_system_id(node.paths.data)
         yield LocalDisks(devices=background.storage.fragments, metadata=disk, metadata_file_system=file_system)

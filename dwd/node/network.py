@@ -192,7 +192,7 @@ class Network:
         return [address for address in (self.whereabouts.previous_address, committed) if address]
 
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
-        """Raises VersionRefused if a running node is more than one release series older than this node."""
+        """Raises VersionRefused if a running node has an earlier release that this one cannot run beside."""
         peers = self.membership.get_committed_addresses().keys() - {self.whereabouts.node}
         marker = read_marker(node_context.files, node_context.paths.data_marker)
         await require_compatible_peers(self.channels, peers, marker.version)

@@ -18,10 +18,11 @@ from dwd.api.admin.deleted_keys import share_pages
 from dwd.api.s3.rpc.forwarding import Forwarding
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
-from dwd.base.ids import ClusterId
+from dwd.base.ids import CONTROL_GROUP, ClusterId
 from dwd.base.regions import Federation
 from dwd.features.audit.retention.anchors.region import serve_anchor_requests
 from dwd.meta.core.control.state import Part
+from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.meta.jobs.store import JobStore
 from dwd.net.keys.keyring import Keyring
 from dwd.node.context import NodeContext
@@ -246,8 +247,16 @@ class NodeRegions:
             stack.callback(regions._readiness.export_gauge())
             stack.callback(regions._catch_up.export_gauge())
             regions.context = replace(regions.context, knock=links.probe_listener, address=lambda: regions._address)
-            regions.listen = partial(regions._listen, links, listen)
+            regions.listen = partial(regions._listen_once_upgraded, links, listen)
             yield regions
+
+    async def _listen_once_upgraded(self, links: GrpcLinks, address: Address | None) -> None:
+        """Starts the listener. To the other regions, an old store is down until it has upgraded itself."""
+        is_old = self.context.objects.meta.version(CONTROL_GROUP) < OLDEST_SERVED
+        if is_old and self._view.topology_or_none() is not None and self._view.federation() is not None:
+            self._run_once_when(lambda _: True, lambda: self._tasks.spawn(self._listen(links, address), name="listen"))
+        else:
+            await self._listen(links, address)
 
     async def _listen(self, links: GrpcLinks, address: Address | None) -> None:
         port = await links.start()
@@ -351,6 +360,7 @@ class NodeRegions:
         def check() -> None:
             if (
                 self._view.topology_or_none() is not None
+                and self.context.objects.meta.version(CONTROL_GROUP) >= OLDEST_SERVED
                 and (federation := self._view.federation())
                 and condition(federation)
             ):

@@ -14,6 +14,7 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Container
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum
@@ -112,6 +113,9 @@ class WorkerRunner:
         self._started = clock.monotonic()
         self._runs: dict[str, _Run] = {}
         self._failing: set[str] = set()
+        self._exempt: Container[str] = ()
+        self._released = asyncio.Event()
+        self._released.set()
         self.quiet = QuietWatch(clock, self._interrupt_sleeps)
         self.quiet.add_condition(lambda: not self._failing)
 
@@ -122,6 +126,14 @@ class WorkerRunner:
         run = _Run(worker=worker, pacer=Pacer(pace))
         run.task = self._tasks.spawn(self._run_worker(run), name=worker.name)
         self._runs[worker.name] = run
+
+    def hold_all_except(self, names: Container[str]) -> None:
+        """Keeps the other workers that are added from now on from their first run, until `release_all`."""
+        self._exempt = names
+        self._released.clear()
+
+    def release_all(self) -> None:
+        self._released.set()
 
     async def remove(self, name: str) -> None:
         """Stops a worker, waits for it to end and unregisters it. Raises NotFound."""
@@ -177,6 +189,8 @@ class WorkerRunner:
             run.signal.set()
 
     async def _run_worker(self, run: _Run) -> None:
+        if run.worker.name not in self._exempt:
+            await self._released.wait()
         while True:
             await self._wait_while_paused(run)
             run.woken, run.quiet_period = False, self.quiet.period

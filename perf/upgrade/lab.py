@@ -18,7 +18,7 @@ from dwctl.context import read_cluster
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwctl.session import as_document, cluster_status, connected
-from dwctl.upgrades.discovery import fetch_upgrade_status
+from dwctl.upgrades.status import fetch_upgrade_status
 from dwd.base.slo.objectives import RequestClass
 from perf.harness.cluster import DWCTL, Cluster, dwctl
 from perf.upgrade import wheels

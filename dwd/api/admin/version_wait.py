@@ -13,8 +13,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.command_versions import SINCE
 from dwd.meta.core.control.commands import ControlCommand
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.versions import AUTOMATIC, OLDEST
-from dwd.meta.workers.version import allowed_version
+from dwd.meta.core.versions import OLDEST
 
 VERSION_SECONDS = 10.0
 VERSION_LOOK_SECONDS = 0.1
@@ -35,7 +34,7 @@ async def await_version(context: AdminContext, needed: int) -> None:
 
     It returns at once if that version will not be activated automatically. A timeout raises no error.
     """
-    known = min(allowed_version(context.meta.view.topology()), AUTOMATIC)
+    known = OLDEST
     deadline = context.clock.monotonic() + (VERSION_SECONDS if known >= needed else 0)
     while context.meta.version(CONTROL_GROUP) < needed and context.clock.monotonic() < deadline:  # noqa: ASYNC110
         await asyncio.sleep(VERSION_LOOK_SECONDS)

@@ -310,7 +310,7 @@ class S3Server:
     ) -> Reply:
         if self.is_setting_up():
             record.operation = ENDPOINT_OPERATION  # not a failure for the SLOs
-            raise Unavailable("s3.failed_over", "The store is still being set up. Please try again.")
+            raise Unavailable("s3.failed_over", "The store is still being set up or upgraded. Please try again.")
         if is_minio_endpoint(record.method, target, headers, self._options, self.minio):
             return await self._serve_minio_endpoint(target, headers, body, record)
         site = parse_website_head(record.method, target, headers, self._options.website_domain)

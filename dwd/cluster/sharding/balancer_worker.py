@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base import gates, subjects
+from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId, job_name
 from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
-from dwd.cluster.sharding.busy import find_running_backup, jobs_by_shard, shard_jobs
+from dwd.cluster.sharding.busy import jobs_by_shard, shard_jobs
 from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Decision, DecisionRow, Hold
@@ -33,13 +33,10 @@ from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.job_rows import JobRow
-from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.events import record
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.worker import Progress
 
-VERSION = gates.RESHARDING
-"""The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
 """The load at which a shard starts to affect leader balancing.
 
@@ -80,7 +77,7 @@ class BalancerWorker:
     async def work(self) -> Progress:
         """Runs the shard balancer once per measurement window, if this node leads the control group."""
         now = self._clock.monotonic()
-        leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
+        leads = self._meta.leads(CONTROL_GROUP)
         if not leads:
             self._balancer = self._budget = None
         if now - self._last_poll >= WINDOW.effective_value(self._meta.view.topology()):
@@ -106,9 +103,6 @@ class BalancerWorker:
             ledger=ledger,
             job=job_name(live[0].job) if live else "",
             concerned=jobs,
-            backup=find_running_backup(self._meta.view)
-            if self._meta.version(CONTROL_GROUP) < INHERITED_VERSION
-            else "",
             job_voters=tuple(voters.values()),
         )
         balancer.observe(state)

@@ -6,22 +6,15 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import GroupId, JobId, job_name
 from dwd.base.numbers import parse_number
 from dwd.cluster.sharding.core.decisions import Action
-from dwd.meta.core.control.job_rows import JobRow, JobState
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.ports import JobView
 
-BACKUP_KIND = "backup.run"
 _KINDS = frozenset(action.job_kind for action in Action)
 
 
 def shard_jobs(view: JobView) -> list[JobRow]:
     """Returns the unfinished split, merge and move jobs, oldest first."""
     return [job for job in view.live_jobs() if job.kind in _KINDS]
-
-
-def find_running_backup(view: JobView) -> str:
-    """Returns the name of a running backup job, or an empty string. Paused and blocked jobs do not count."""
-    going = (job for job in view.live_jobs() if job.state is not JobState.PAUSED and not job.blocker)
-    return next((job_name(job.job) for job in going if job.kind == BACKUP_KIND), "")
 
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:

@@ -14,7 +14,6 @@ from dwd.cluster.sharding.resharding import (
     SWITCH,
     Details,
     Steps,
-    backup_warnings,
     decode_resharding_details,
     parse_shard_argument,
 )
@@ -73,10 +72,7 @@ class MergeKind:
                 f"merge shards {left} and {right}",
                 f"a new shard replaces them on the nodes of shard {left}; requests wait while it is created",
             ),
-            warnings=(
-                *(["requests may fail while this many rows are merged"] if large else []),
-                *backup_warnings(steps),
-            ),
+            warnings=("requests may fail while this many rows are merged",) if large else (),
             estimates=(counted(objects, "object", commas=True),),
             details=to_json(Details(parents=(left, right), start=start, end=span[1])),
         )

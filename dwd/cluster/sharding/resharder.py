@@ -42,6 +42,7 @@ from dwd.meta.core.control.commands import EndResharding, NoteResharding, Publis
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.resharding.apply import MIRROR_VERSION
 from dwd.meta.core.shard.resharding.commands import CallOff, CloseShard, GetShardStanding, ShardStanding
+from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.mirrors import Mirrors
@@ -313,7 +314,8 @@ class Resharder:
         elif (recovery := self._get_last_recovery()) and any(recovery.has_kept(c.group) for c in change.children):
             over = False  # the parent did close, even if its recovered log does not say so
         else:
-            running = any(row.job == change.job for row in self._meta.view.live_jobs())
+            runs_jobs = self._meta.version(CONTROL_GROUP) >= OLDEST_SERVED  # an old store's upgrade waits for the end
+            running = runs_jobs and any(row.job == change.job for row in self._meta.view.live_jobs())
             over = not running and await abort_resharding(self._meta, change, deadline=self._make_deadline())
         if over:
             if self._before_end is not None:

@@ -26,17 +26,13 @@ from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
-from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
-from dwd.meta.core.shard.resharding import schema
 from dwd.meta.core.shard.resharding.apply import data_voters, list_mirrors
 from dwd.meta.core.shard.resharding.commands import CloseShard, GetShardStanding, ShardStanding
-from dwd.meta.core.versions import AUTOMATIC
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.raft.core.configuration_codec import decode_configuration
 
 SHARD = "shard"
 RESERVE, SWITCH, TRIM = "reserve", "copy and switch", "trim"
-BACKUP_TRACKS = "backup.track"
 LOOK_SECONDS = 0.1
 TRIM_LOOK_SECONDS = 0.5
 READY_SECONDS_MAX = 3_600.0
@@ -208,9 +204,9 @@ class Steps:
             standing = await self._read_state(parent)
         except WrongShard as error:
             raise _busy_error(parent, "has just been split or merged") from error
-        if standing.version < max(schema.VERSION, self.meta.version(CONTROL_GROUP)):
-            raise version_needed_error("splitting or merging", max(schema.VERSION, standing.version + 1))
-        if standing.version > self.meta.version(CONTROL_GROUP) >= AUTOMATIC:
+        if standing.version < self.meta.version(CONTROL_GROUP):
+            raise version_needed_error("splitting or merging", standing.version + 1)
+        if standing.version > self.meta.version(CONTROL_GROUP):
             raise _busy_error(
                 parent, "has a newer version than the control group, as happens during an upgrade rollback"
             )
@@ -236,22 +232,6 @@ def parse_shard_argument(
         raise InvalidArgument("shard.arguments", f"the job takes {' and '.join((f'{SHARD}=NUMBER', *others))}")
     group = GroupId(number)
     return group, *shard_map.require(group)
-
-
-def backup_warnings(steps: Steps) -> tuple[str, ...]:
-    """Returns a warning if the split or merge will force a new base (full) backup.
-
-    Release 1.1 tracks backups by shard id, and the new shards have new ids. The warning therefore applies until the
-    upgrade from 1.1 is finalized.
-    """
-    if steps.meta.version(CONTROL_GROUP) >= INHERITED_VERSION or not steps.meta.view.has_records(BACKUP_TRACKS):
-        return ()
-    return (
-        (
-            "backups will take a new base; a continuous backup cannot restore to a time between this change and that "
-            "base"
-        ),
-    )
 
 
 def _find_resharding(job: RunningJob, topology: Topology) -> Resharding | None:

@@ -16,7 +16,6 @@ from dwd.cluster.sharding.resharding import (
     TRIM,
     Details,
     Steps,
-    backup_warnings,
     decode_resharding_details,
     parse_shard_argument,
 )
@@ -58,7 +57,6 @@ class SplitKind:
                 f"split shard {shard} at {'the median of its keys' if median else key_text(cut)}",
                 "two new shards replace it on the same nodes; requests pause briefly",
             ),
-            warnings=backup_warnings(steps),
             estimates=(
                 *median,
                 f"{counted(counts.objects, 'object', commas=True)}; each voter copies the shard's database twice",

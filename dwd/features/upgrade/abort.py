@@ -30,7 +30,7 @@ async def load_owned_upgrade(context: UpgradeContext, job: RunningJob) -> Upgrad
 
 def require_held_by(upgrade: Upgrade, job: int) -> None:
     if upgrade.job != job:
-        message = f"job {job_name(upgrade.job)} has taken over the upgrade"
+        message = f"job {job_name(upgrade.job)} has taken over the upgrade" if upgrade.job else upgrade.reason
         raise Conflict("upgrade.taken_over", message, hint="see `dwctl upgrade status`")
 
 

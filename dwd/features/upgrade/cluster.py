@@ -21,12 +21,9 @@ from dwd.net.rpc.channels import Channels
 from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHistory, Query, Read
 
 METRICS_SECONDS = 5.0
-_REQUESTS, _DURATION, _OPERATION = "dwd.gateway.requests", "dwd.gateway.request.duration", "operation"
+_REQUESTS, _OPERATION = "dwd.gateway.requests", "operation"
 _WORK = "dwd.gateway.work.duration"
-"""The latency metric that excludes time spent waiting for clients.
-
-Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the fallback.
-"""
+"""The latency metric that excludes time spent waiting for clients."""
 _OUR_FAULT = "50[0234]"
 """Matches the HTTP statuses that count as server errors.
 
@@ -74,16 +71,13 @@ class LiveCluster:
         queries = (
             query(metric=_REQUESTS, read=Read.INCREASE),
             query(metric=_REQUESTS, read=Read.INCREASE, where=(Matcher("status", _OUR_FAULT, Match.PATTERN),)),
-            query(metric=_DURATION, read=Read.QUANTILE, quantile=QUANTILE),
+            query(metric=_WORK, read=Read.QUANTILE, quantile=QUANTILE),
         )
         answer = await self._history.ask(queries, NOW, self._clock.monotonic() + METRICS_SECONDS)
-        work_query = query(metric=_WORK, read=Read.QUANTILE, quantile=QUANTILE)
-        work_answer = await self._history.ask((work_query,), NOW, self._clock.monotonic() + METRICS_SECONDS)
-        requests, errors, latency, work = (
+        requests, errors, latency = (
             {(series.labels[NODE], series.labels.get(_OPERATION, "")): series.last for series in result}
-            for result in (*answer.results, *work_answer.results)
+            for result in answer.results
         )
-        latency |= {key: duration for key, duration in work.items() if duration is not None}
         return tuple(
             Served(node=key[0], operation=key[1], requests=count, errors=errors.get(key) or 0, seconds=latency.get(key))
             for key, count in requests.items()

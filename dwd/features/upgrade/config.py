@@ -13,7 +13,7 @@ from dwd.runtime.config.sections import Section
 
 
 class Upgrade(Section):
-    """How to upgrade nodes that run without a supervisor. Release 1.0 rejects this section."""
+    """How to upgrade nodes that run without a supervisor."""
 
     hook: Path | None = Field(
         default=None,

@@ -21,7 +21,7 @@ from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json, to_json
-from dwd.base.releases import SERIES, Release, skips_a_series
+from dwd.base.releases import SERIES, THIS, Release, skips_a_series
 from dwd.base.units import join_first_few
 from dwd.features.upgrade import abort
 from dwd.features.upgrade.context import UpgradeContext
@@ -235,12 +235,14 @@ def _require_not_rolled_back(upgrade: Upgrade) -> None:
 
 
 def _require_adjacent_series(upgrade: Upgrade) -> None:
-    """Raises SafetyRefused if the upgrade skipped a release series, as in 1.1 to 1.3.
+    """Raises SafetyRefused if the upgrade began more than one series before this binary.
 
     During a rollback, both releases run in the cluster at once. Only consecutive series can do that.
     """
-    if skips_a_series(Release.parse(upgrade.source), Release.parse(upgrade.order.target)):
-        message = f"the upgrade skipped a series, and {upgrade.source} cannot run alongside {upgrade.order.target}"
+    if upgrade.began_before_served or skips_a_series(
+        Release.parse(upgrade.source), Release.parse(upgrade.order.target)
+    ):
+        message = f"the upgrade began at {upgrade.source}, which cannot run alongside {THIS}"
         hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
         raise SafetyRefused("release.skipped", message, hint=hint)
 

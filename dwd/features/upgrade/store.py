@@ -16,7 +16,7 @@ from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.units import format_time
-from dwd.features.upgrade.core.values import UPGRADES, NodeUpgrade, Phase, Stage, Upgrade
+from dwd.features.upgrade.core.values import UPGRADES, NodeUpgrade, Phase, Stage, Upgrade, close_if_overtaken
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.fencing import Fence
@@ -48,7 +48,7 @@ class UpgradeStore:
 
     async def history(self) -> list[Upgrade]:
         """Returns the upgrades that are kept, the oldest first."""
-        return [record.value async for record in self._upgrades.each()]
+        return [close_if_overtaken(record.value) async for record in self._upgrades.each()]
 
     async def newest(self) -> Upgrade | None:
         return next(reversed(await self.history()), None)
@@ -69,7 +69,7 @@ class UpgradeStore:
 
     def read_cached_history(self, copy: RecordCopy) -> list[Upgrade]:
         """Returns the upgrades from the local replica of the control group. It needs no quorum, and may be stale."""
-        return [record.value for record in self._upgrades.read_local(copy)]
+        return [close_if_overtaken(record.value) for record in self._upgrades.read_local(copy)]
 
     def read_cached_node_upgrades(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
         """Returns each node's progress in upgrade `number`, from the local replica of the control group."""

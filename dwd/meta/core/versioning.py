@@ -17,7 +17,7 @@ from dwd.meta.core.migrations.commands import VERSION_ACTIVE, LowerVersion, Migr
 from dwd.meta.core.outcome import FATAL
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Tx
-from dwd.meta.core.versions import AUTOMATIC, Versions
+from dwd.meta.core.versions import BEFORE_MIGRATIONS, Versions
 
 
 def apply(tx: Tx, known: Versions, active: int, command: SetVersion | MigrationCommand, at: At) -> tuple[Receipt, int]:
@@ -44,7 +44,7 @@ def _upgrade_version(tx: Tx, known: Versions, active: int, command: SetVersion, 
             f"the group is moving to version {target}, but this daemon supports only {known.oldest} to {known.newest}",
             hint="upgrade the dwd binary on this node",
         )
-    if target > AUTOMATIC:
+    if target > BEFORE_MIGRATIONS:
         if command.checksum not in {"", known.checksum(target)}:
             raise checksum_changed_error(f"a migration of version {target}", "the group's log")
         steps.upgrade_schema(tx, known.migrations, target, by=command.by, at=at)

@@ -22,7 +22,7 @@ from dwd.base import gates
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.migrations import checksum_of, require_ordered
-from dwd.base.releases import THIS_SERIES
+from dwd.base.releases import OLDEST_SERVED_SERIES, THIS_SERIES
 from dwd.meta.core import idempotency
 from dwd.meta.core.audit import commands as trail
 from dwd.meta.core.control import api_tokens, authorities, documents, operators, quotas, remotes, reshardings
@@ -49,11 +49,10 @@ OLDEST = 1
 
 This constant never rises, because every release must open the groups that earlier releases created.
 """
-AUTOMATIC = migration_commands.VERSION - 1
-"""The highest version that groups upgrade to automatically, which is the last version of release 1.0.
-
-Later versions become active only when an upgrade is finalized.
-"""
+BEFORE_MIGRATIONS = migration_commands.VERSION - 1
+"""The last version whose upgrade is a function in UPGRADES."""
+OLDEST_SERVED = OLDEST_SERVED_SERIES.version
+"""The version to which an older store raises itself before it serves. Later ones need `dwctl upgrade finalize`."""
 NEWEST = THIS_SERIES.version
 
 Upgrade = Callable[[Tx], None]
@@ -154,7 +153,7 @@ class Versions:
 
     def __post_init__(self) -> None:
         require_ordered([migration.description for migration in self.migrations])
-        by_function = range(self.oldest + 1, min(self.newest, AUTOMATIC) + 1)
+        by_function = range(self.oldest + 1, min(self.newest, BEFORE_MIGRATIONS) + 1)
         if not 1 <= self.oldest <= self.newest or set(self.upgrades) != set(by_function):
             raise InvariantViolation(f"no upgrades from version {self.oldest} to {self.newest}: {set(self.upgrades)}")
 
@@ -163,7 +162,7 @@ class Versions:
 
     def checksum(self, version: int) -> str:
         """Returns one checksum of all the version's migrations, or "" if the version predates migrations."""
-        if version <= AUTOMATIC:
+        if version <= BEFORE_MIGRATIONS:
             return ""
         return checksum_of(*(migration.description.checksum for migration in self.migrations_of(version)))
 

@@ -115,9 +115,8 @@ def build_health_checks(node: NodeId, network: Network, metadata: Metadata, back
 
     health.add_startup_check("certificate", network.certificate.check)
     health.add_startup_check("control", check_control)
-    health.add_startup_check(
-        "layout", lambda: check_layout() or (background.disks.explain_not_ready() if background.disks else "")
-    )
+    health.add_startup_check("version", background.barrier.explain)
+    health.add_startup_check("layout", lambda: check_layout() or background.disks.explain_not_ready())
     if background.node_context.settings.devices:
         health.add_readiness_check("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_readiness_check("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))

@@ -44,8 +44,8 @@ async def create_initial_groups(host: Host, identity: Identity, bootstrap: Boots
 async def upgrade_group_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
     """Upgrades the new Raft groups to the newest version, so that every feature works once the cluster is ready.
 
-    Call it before the workers start. If it is interrupted, the version worker continues at the next start, and `dwctl
-    upgrade finalize` takes the last steps.
+    Call it before the workers start. If it is interrupted, the next start continues as for an old store, and `dwctl
+    upgrade finalize` takes the last step.
     """
 
     async def raise_version(group: GroupId) -> None:

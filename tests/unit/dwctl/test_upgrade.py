@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from dwctl import live_view
 from dwctl.commands.features.upgrade import launch
-from dwctl.context import ClusterContext, read_cluster
 from dwctl.plans import planning_timeout
 from dwctl.releases import describe_release_mismatch
 from dwctl.upgrades.page import STAGES
@@ -62,14 +59,6 @@ def in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, method: str, *answers: 
 def ends(node: Node, **job: Any) -> None:
     node.answers |= {"ShowUpgrade": ROLLING, "PlanJob": PLAN, "StartJob": jobs_pb2.StartJobReply(job="j7")}
     node.answers["WatchJob"] = [jobs_pb2.JobInfo(job="j7", over=True, **job)]
-
-
-@pytest.fixture
-def old(node: Node, cluster: Path, monkeypatch: pytest.MonkeyPatch) -> Node:
-    """The node that answers first runs 1.0.0."""
-    monkeypatch.setattr(node, "version", "1.0.0", raising=False)
-    monkeypatch.setattr(node, "cluster", read_cluster(cluster))
-    return node
 
 
 def test_the_words_of_dwctl_are_those_of_the_daemon() -> None:
@@ -129,42 +118,6 @@ def test_plan_shows_every_check_and_exits_4_when_one_blocks(dwctl: Dwctl, node: 
     assert (ran.code, ran.document["hash"], len(ran.document["checks"]), node.changed) == (0, PLAN.hash, 2, [])
 
 
-def test_a_node_that_knows_upgrades_is_found_behind_one_that_does_not(
-    dwctl: Dwctl, old: Node, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    old.answers["ClusterStatus"] = running("1.0.0", "1.1.0")
-    dialled = []
-
-    @contextmanager
-    def connect(cluster: ClusterContext, since: str) -> Iterator[Node]:
-        dialled.append((cluster.nodes[0].grpc, since))
-        yield Node(answers={"ShowUpgrade": ROLLING})
-
-    monkeypatch.setattr("dwctl.client.connect", connect)
-    ran = dwctl("upgrade", "status")
-    assert dialled == [("10.0.0.2:7400", "1.1.0")]
-    assert "1.1.0\tdone, to 1.1.0\t5.0 s\t1.5 s\t-\t-\t6.5 s" in ran.out
-
-
-def test_the_first_node_is_to_be_switched_by_hand_when_none_knows_upgrades(dwctl: Dwctl, old: Node) -> None:
-    old.answers = {"ClusterStatus": running("1.0.0", "1.0.0"), "ListJobs": jobs_pb2.ListJobsReply()}
-    ran = dwctl("upgrade", "start", "1.1.0", "-y")
-    assert (ran.code, "dwd slot activate" in ran.err, old.changed) == (1, True, [])
-    assert "dwd slot activate" in dwctl("upgrade", "status").out
-    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 1
-    old.answers["ClusterStatus"] = running("1.0.0", "")
-    assert "n2 may support them" in dwctl("upgrade", "history").err
-
-
-def test_a_rollback_to_the_first_release_is_told_from_its_jobs(dwctl: Dwctl, old: Node) -> None:
-    job = jobs_pb2.JobInfo(job="j7", over=True, arguments={"target": "1.1.0"}, error="n2 is slow")
-    old.answers = {"ClusterStatus": running("1.0.0", ""), "ListJobs": jobs_pb2.ListJobsReply(jobs=[job])}
-    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 1
-    old.answers["ClusterStatus"] = running("1.0.0", "1.0.0")
-    assert dwctl("wait", "upgrade=rolled-back", "--timeout", "0s").code == 0
-    assert "reason: n2 is slow" in dwctl("upgrade", "status").out
-
-
 def test_the_end_of_the_last_upgrade_does_not_hold_when_the_next_is_queued(dwctl: Dwctl, node: Node) -> None:
     last = pb.UpgradeInfo(number=1, source="1.1.0", target="1.1.1", phase="upgraded", job="j7")
     node.answers["ShowUpgrade"] = pb.UpgradeStatus(upgrade=last, job=jobs_pb2.JobInfo(job="j9", state="queued"))
@@ -176,31 +129,6 @@ def test_the_end_of_the_last_upgrade_does_not_hold_when_the_next_is_queued(dwctl
 def test_start_exits_8_when_another_operators_job_opened_its_upgrade_first(dwctl: Dwctl, node: Node) -> None:
     ends(node, state="failed", error_code="upgrade.under_way")
     assert dwctl("upgrade", "start", "1.1.0", "-y").code == 8
-
-
-@pytest.mark.parametrize(
-    ("verb", "job", "code"),
-    [
-        (("rollback",), {"state": "done"}, 0),
-        (("start", "1.1.0"), {"state": "failed", "error_code": "upgrade.rolled_back"}, 1),
-    ],
-)
-def test_going_back_is_over_only_when_the_last_node_is_back(
-    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch, verb: tuple[str, ...], job: dict[str, str], code: int
-) -> None:
-    """n3 was down before, and is not waited for."""
-    ends(node, **job)
-    gone = Unavailable("dwctl.connection_lost", "the node went away")
-    looks = running("1.0.0", "1.1.0", ""), gone, running("1.0.0", "", ""), running("1.0.0", "1.0.0", "")
-    left = in_turn(node, monkeypatch, "ClusterStatus", *looks)
-    assert (dwctl("upgrade", *verb, "-y").code, left) == (code, [])
-
-
-def test_a_rollback_exits_6_when_its_last_node_does_not_come_back(dwctl: Dwctl, node: Node) -> None:
-    ends(node, state="done")
-    node.answers["ClusterStatus"] = running("1.0.0", "1.1.0")
-    ran = dwctl("upgrade", "rollback", "-y", "--timeout", "0s")
-    assert (ran.code, "not back yet: n2" in ran.err, ran.out) == (6, True, "")
 
 
 def test_resume_follows_the_job_and_says_how_to_go_on_when_it_stops_again(dwctl: Dwctl, node: Node) -> None:

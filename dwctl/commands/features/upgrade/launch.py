@@ -13,10 +13,9 @@ import typer
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.plans import HASH_CHARS_SHOWN, fetch_plan, format_plan, planning_timeout
-from dwctl.session import ContextOption, as_document
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.discovery import connect_for_upgrade
-from dwctl.upgrades.rollback_wait import ROLL, wait_after_rollback
+from dwctl.upgrades.jobs import ROLL, hint_at_next_step
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
@@ -36,7 +35,7 @@ class OnFailure(StrEnum):
     ROLLBACK = "rollback"
 
 
-ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such as 1.4.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such as 2.0.0.")]
 
 
 @frozen
@@ -80,11 +79,11 @@ class Rollout:
         return {name: str(value) for name, value in given.items() if value not in {None, ""}}
 
 
-@app.command(epilog="Example: dwctl upgrade plan 1.4.0; dwctl upgrade plan 1.4.0 --canary n3 --waive backups")
+@app.command(epilog="Example: dwctl upgrade plan 2.0.0; dwctl upgrade plan 2.0.0 --canary n3 --waive backups")
 def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
     """Run the pre-flight checks and show the upgrade order. Exits 4 if a check blocks the upgrade."""
     arguments = rollout.to_job_arguments(release)
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         request = client.upgrades_pb.CheckUpgradeRequest(arguments=arguments)
         preflight = client.ask(client.upgrades.CheckUpgrade, request, seconds=planning_timeout(ROLL))
         checks = page.checks_table(preflight.checks)
@@ -97,7 +96,7 @@ def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), c
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
 
 
-@app.command(epilog="Example: dwctl upgrade start 1.4.0; dwctl upgrade start 1.4.0 --soak 1h --auto-finalize 72h")
+@app.command(epilog="Example: dwctl upgrade start 2.0.0; dwctl upgrade start 2.0.0 --soak 1h --auto-finalize 72h")
 def start(
     sink: Output,
     flags: JobFlags,
@@ -111,5 +110,5 @@ def start(
     back.
     """
     arguments = rollout.to_job_arguments(release)
-    with connect_for_upgrade(context) as client, wait_after_rollback(context, client, release):
+    with admin(context) as client, hint_at_next_step():
         run_job(client, sink, ROLL, arguments, flags)

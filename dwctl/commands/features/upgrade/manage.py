@@ -14,8 +14,8 @@ from dwctl.output import Output
 from dwctl.plans import planning_timeout
 from dwctl.session import ContextOption, admin, as_document
 from dwctl.upgrades import page
-from dwctl.upgrades.discovery import connect_for_upgrade, fetch_upgrade_status
-from dwctl.upgrades.rollback_wait import ROLL, ROLLBACK, wait_after_rollback
+from dwctl.upgrades.jobs import ROLL, ROLLBACK, hint_at_next_step
+from dwctl.upgrades.status import fetch_upgrade_status
 from dwd.base.errors import DwError
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def status(
 @app.command(epilog="Example: dwctl upgrade pause")
 def pause(sink: Output, context: ContextOption = None) -> None:
     """Pause the upgrade or rollback. Nodes on both releases keep serving."""
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         job = client.change(client.upgrades.PauseUpgrade, client.upgrades_pb.PauseUpgradeRequest())
     sink.print_result(as_document(job), f"{job.job} is {job.state}")
     sink.note("next: dwctl upgrade resume, or dwctl upgrade rollback")
@@ -69,14 +69,14 @@ def pause(sink: Output, context: ContextOption = None) -> None:
 @app.command(epilog="Example: dwctl upgrade resume")
 def resume(sink: Output, wait: WaitFlag = True, context: ContextOption = None) -> None:
     """Resume a paused or stopped upgrade or rollback. It does not matter who started it."""
-    with connect_for_upgrade(context) as client, wait_after_rollback(context, client) as returned:
+    with admin(context) as client, hint_at_next_step():
         request = client.upgrades_pb.ResumeUpgradeRequest()
         job = client.change(client.upgrades.ResumeUpgrade, request, seconds=planning_timeout(ROLL))
         if not wait:
             sink.print_result(as_document(job), job.job)
             sink.note("the job continues in the background; see `dwctl upgrade status`")
             return
-        print_job_result(follow_job(client, sink, job.job), sink, returned if job.kind == ROLLBACK else None)
+        print_job_result(follow_job(client, sink, job.job), sink)
 
 
 @app.command(epilog="Example: dwctl upgrade rollback --dry-run; dwctl upgrade rollback")
@@ -91,8 +91,8 @@ def rollback(
     After finalizing, a rollback is possible only if every migration is reversible. The plan shows this before you
     confirm.
     """
-    with connect_for_upgrade(context) as client, wait_after_rollback(context, client) as returned:
-        run_job(client, sink, ROLLBACK, {}, replace(flags, force=force), more=returned)
+    with admin(context) as client, hint_at_next_step():
+        run_job(client, sink, ROLLBACK, {}, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade finalize --dry-run; dwctl upgrade finalize")
@@ -111,13 +111,13 @@ def finalize(
     The plan shows whether a rollback is still possible afterwards.
     """
     arguments = {"rows_per_second": str(rows_per_second)} if rows_per_second else {}
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         run_job(client, sink, "upgrade.finalize", arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade history")
 def history(sink: Output, context: ContextOption = None) -> None:
     """List this cluster's upgrades, newest first."""
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         reply = client.ask(client.upgrades.ListUpgrades, client.upgrades_pb.ListUpgradesRequest())
     sink.table(page.history_table(reply.upgrades), as_document(reply))

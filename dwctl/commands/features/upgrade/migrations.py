@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.output import Output
-from dwctl.session import ContextOption, as_document
+from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
-from dwctl.upgrades.discovery import connect_for_upgrade
 from dwd.base.errors import DwError
 from dwd.base.units import counted, format_duration
 
@@ -39,7 +38,7 @@ def migrations(
     The list comes from the node that responds.
     """
     rehearsal = None
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         reply = client.ask(
             client.upgrades.ListMigrations, client.upgrades_pb.ListMigrationsRequest(), seconds=LIST_SECONDS
         )

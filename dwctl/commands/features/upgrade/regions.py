@@ -10,9 +10,8 @@ import typer
 from dwctl.commands.features.upgrade import launch
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
-from dwctl.session import ContextOption, RegionArgument, as_document
+from dwctl.session import ContextOption, RegionArgument, admin, as_document
 from dwctl.tables import Column, table
-from dwctl.upgrades.discovery import connect_for_upgrade
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import region_upgrades_pb2
@@ -37,7 +36,7 @@ InPlaceFlag = Annotated[
 
 
 @app.command(
-    epilog="Example: dwctl upgrade regions start 1.4.0; dwctl upgrade regions start 1.4.0 --region us --approve-at none"
+    epilog="Example: dwctl upgrade regions start 2.0.0; dwctl upgrade regions start 2.0.0 --region us --approve-at none"
 )
 def start(
     sink: Output,
@@ -55,14 +54,14 @@ def start(
     Moves each region's clients away, upgrades it, then restores its traffic in steps of 5, 10, 25, 50, 75 and 100%.
     """
     arguments = rollout.to_job_arguments(release, hold, regions=",".join(regions or ()), approve=approve_at)
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         run_job(client, sink, KIND, arguments, replace(flags, force=force))
 
 
 @app.command(epilog="Example: dwctl upgrade regions status")
 def status(sink: Output, context: ContextOption = None) -> None:
     """Show each region's stage and traffic weight, and what the upgrade is waiting for."""
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         request = client.region_upgrades_pb.ShowRegionUpgradeRequest()
         upgrade = client.ask(client.region_upgrades.ShowRegionUpgrade, request)
     columns = (
@@ -84,13 +83,13 @@ def approve(
     context: ContextOption = None,
 ) -> None:
     """Approve the next traffic weight for an upgraded region."""
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         request = client.region_upgrades_pb.ApproveRegionWeightRequest(region=name, percent=percent)
         upgrade = client.change(client.region_upgrades.ApproveRegionWeight, request)
     sink.print_result(as_document(upgrade), f"approved {percent} % of client traffic for region {name}")
 
 
-@app.command(epilog="Example: dwctl upgrade regions allow 1.4.0 --context us")
+@app.command(epilog="Example: dwctl upgrade regions allow 2.0.0 --context us")
 def allow(
     sink: Output,
     release: launch.ReleaseArgument,
@@ -100,7 +99,7 @@ def allow(
     context: ContextOption = None,
 ) -> None:
     """Allow another region to upgrade this one and steer its traffic."""
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         request = client.region_upgrades_pb.AllowRegionUpgradeRequest(target=release, waivable=waive or ())
         upgrade = client.change(client.region_upgrades.AllowRegionUpgrade, request)
     sink.print_result(as_document(upgrade), _describe_local_region(upgrade.here))
@@ -112,7 +111,7 @@ def withdraw(sink: Output, context: ContextOption = None) -> None:
 
     Restores its full traffic weight. Works without contacting other regions.
     """
-    with connect_for_upgrade(context) as client:
+    with admin(context) as client:
         request = client.region_upgrades_pb.WithdrawFromRegionUpgradeRequest()
         upgrade = client.change(client.region_upgrades.WithdrawFromRegionUpgrade, request)
     sink.print_result(as_document(upgrade), _describe_local_region(upgrade.here))

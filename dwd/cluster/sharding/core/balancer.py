@@ -65,8 +65,6 @@ class Situation:
     job: str = ""
     concerned: Collection[GroupId] = ()
     """The shards that unfinished jobs work on. Part of these shards' load comes from the jobs, not from clients."""
-    backup: str = ""
-    """The name of a running backup job that a split would restart, as it does until an upgrade from 1.1 is final."""
     job_voters: Sequence[Collection[NodeId]] = ()
     """For each unfinished shard job, the voters of its shards."""
 
@@ -233,8 +231,6 @@ def _describe_blocking_job(proposal: Decision, state: Situation) -> str:
     """Returns why the proposed action must wait for a job, or an empty string."""
     if state.job and not (proposal.is_for_size and _has_room_for_split(proposal.shard, state)):
         return f"job {state.job} is in progress"
-    if state.backup and proposal.action is Action.SPLIT:
-        return f"a split would delay backup job {state.backup}"
     return ""
 
 

@@ -14,7 +14,7 @@ from dataclasses import field, replace
 from enum import StrEnum
 
 from dwd.base.frozen import frozen
-from dwd.base.releases import Release
+from dwd.base.releases import OLDEST_SERVED_SERIES, THIS_SERIES, Release
 
 SOAK_SECONDS = 600
 LEAVE_SECONDS = 5
@@ -89,19 +89,6 @@ class PreflightResult:
 
 
 @frozen
-class Straggler:
-    """An obsolete record that this release reads but ignores.
-
-    Release 1.1 used it to track the last node of a rollback to 1.0.
-    """
-
-    node: str
-    switched_unix_ms: int | None = None
-    ordered: bool = False
-    tries: int = 0
-
-
-@frozen
 class Upgrade:
     """One upgrade, from its start until it is finalized or rolled back."""
 
@@ -127,7 +114,6 @@ class Upgrade:
     """True while a rollback after finalization still has to lower the active version."""
     judged_since: int = 0
     """The start of the period in which the upgrade monitors the SLOs: a whole minute, in Unix seconds."""
-    straggler: Straggler | None = None
     auto_finalize_job: int = 0
     auto_finalize_refusal: str = ""
     """Why the automatic finalize job could not start on the last attempt."""
@@ -136,6 +122,11 @@ class Upgrade:
     def is_patch(self) -> bool:
         """True if the upgrade changes only the patch number, as in 1.2.0 to 1.2.1. It then needs no finalization."""
         return Release.parse(self.source).series == Release.parse(self.order.target).series
+
+    @property
+    def began_before_served(self) -> bool:
+        """True if the release that the nodes ran before can never run this store again."""
+        return Release.parse(self.source) < Release.parse(f"{OLDEST_SERVED_SERIES.name}.0")
 
     @property
     def is_open(self) -> bool:
@@ -211,3 +202,14 @@ class NodeUpgrade:
         """Returns a copy that is in `stage` and records how long the previous stage took."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)
+
+
+def close_if_overtaken(upgrade: Upgrade) -> Upgrade:
+    """Returns the upgrade as finalized if it began at a release whose stores upgrade themselves at their start.
+
+    Its job then no longer owns it, and fails instead of switching nodes to a release that cannot run the store.
+    """
+    if not upgrade.is_open or not upgrade.began_before_served:
+        return upgrade
+    reason = f"the store upgraded itself when dwd {THIS_SERIES.name} opened it"
+    return replace(upgrade, phase=Phase.FINALIZED, job=0, going_back=False, lowering=False, reason=reason)

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable, VersionRefused, WrongShard
+from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.migrations import Description, Scope, checksum_changed_error
@@ -82,13 +82,6 @@ class MigrationEngine:
         self.offline = tuple(offline)
         self.newest = known.newest
 
-    async def ledger(self, group: GroupId) -> Ledger:
-        """Returns the group's migration history. It is empty while any node runs release 1.0, which keeps none."""
-        active, nodes = self._meta.version(CONTROL_GROUP), self._meta.view.topology().nodes
-        if active < commands.VERSION and any(row.version_newest < commands.VERSION for row in nodes):
-            return Ledger(version=active, index=LogIndex(0), rows=())
-        return await self._query_history(group)
-
     async def read_migration_histories(self) -> dict[GroupId, Ledger]:
         """Returns the migration history of every group."""
         for _ in range(SURVEYS_MAX):
@@ -139,9 +132,7 @@ class MigrationEngine:
         behind = [
             row.name
             for row, reply in replies.items()
-            if row.version_newest < self.newest
-            or isinstance(reply, VersionRefused)
-            or _lacks_version(reply, self.newest)
+            if row.version_newest < self.newest or _lacks_version(reply, self.newest)
         ]
         if behind:
             message = f"version {self.newest} is not supported by {', '.join(behind)}"
@@ -245,8 +236,6 @@ class MigrationEngine:
         """
         topology = await self._read_topology()
         for row, reply in (await self._query_versions(topology)).items():
-            if isinstance(reply, VersionRefused):
-                return f"{row.name} changed its release too early; switch it to the release of the other nodes"
             if isinstance(reply, DwError):
                 return f"{row.name} is not responding, but must also be rolled back"
             if later := [replica.group for replica in reply.groups if replica.version > version]:
@@ -255,7 +244,7 @@ class MigrationEngine:
         for group in self._list_groups(topology):
             if group not in marks:
                 with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
-                    marks[group] = (await self._query_history(group)).index
+                    marks[group] = (await self.ledger(group)).index
         for row in 2 * topology.nodes:  # in the first round a new replica may be fed from a log that is not cut yet
             try:
                 await self._nodes.cut_logs(row.node, marks)
@@ -301,7 +290,8 @@ class MigrationEngine:
 
         return await fan_out(topology.nodes, query_node, at_once=ASKED_AT_ONCE)
 
-    async def _query_history(self, group: GroupId) -> Ledger:
+    async def ledger(self, group: GroupId) -> Ledger:
+        """Returns the group's active version and migration history."""
         return await self._meta.read_group(group, GetLedger(), deadline=self._make_deadline(CALL_SECONDS))
 
     async def _read_topology(self) -> Topology:

@@ -12,7 +12,7 @@ from dwd.base.errors import Busy
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.upgrade.migrations.ports import HeldGroup, NodeVersions
-from dwd.meta.core.versions import AUTOMATIC, KNOWN, Versions
+from dwd.meta.core.versions import BEFORE_MIGRATIONS, KNOWN, Versions
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.dry_run import DryRunResult, dry_run_migrations
 from dwd.raft.host.host import Host
@@ -35,7 +35,7 @@ class LocalMigrations:
         """Returns this binary's migration checksums and the version of each local data replica."""
         statuses = [self._host.status(group) for group in self._host.groups() if self._host.serves(group)]
         return NodeVersions(
-            checksums={v: self._known.checksum(v) for v in range(AUTOMATIC + 1, self._known.newest + 1)},
+            checksums={v: self._known.checksum(v) for v in range(BEFORE_MIGRATIONS + 1, self._known.newest + 1)},
             groups=tuple(
                 HeldGroup(group=status.group, version=status.version, leads=self._host.leads(status.group))
                 for status in statuses

@@ -64,8 +64,6 @@ class MigratingNodes(Protocol):
     """Asks any node to report its versions (`tell`), dry-run migrations (`rehearse`) or truncate logs (`cut_logs`).
 
     The node serves these calls with `dwd.features.upgrade.migrations.local.LocalMigrations`. Each call has a deadline.
-
-    A daemon of release 1.0 answers with VersionRefused.
     """
 
     async def tell(self, node: NodeId) -> NodeVersions:

@@ -1,6 +1,7 @@
 """Prevents this daemon from starting while another node runs a release that is too old to work with it.
 
-Nodes may differ by at most one release series (major.minor). To skip a series, the whole cluster must be stopped.
+A rolling upgrade starts from a cluster that is finalized at the previous series (major.minor). Any other cluster must
+be stopped as a whole.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from contextlib import suppress
 
 from dwd.base.errors import DwError, VersionRefused
 from dwd.base.ids import NodeId
-from dwd.base.releases import PREVIOUS_SERIES, THIS, Release, skips_a_series
+from dwd.base.releases import PREVIOUS_SERIES, THIS, Release
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -22,28 +23,31 @@ ASKED_AT_ONCE = 64
 
 
 async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], active_version: int) -> None:
-    """Raises VersionRefused if a responding peer's release is too old to run alongside this one.
+    """Raises VersionRefused if a peer runs an earlier series, and the cluster is not finalized at the previous one.
 
-    `active_version` is the data format version that the cluster uses. If it is too high for such an old release to run
-    at all, no peer is queried.
+    `active_version` is the version that this node has saved. If that is high enough, no peer is queried.
     """
     if active_version >= PREVIOUS_SERIES.version:
         return
-    too_old: list[pb.NodeInfo] = []
+    replies: list[pb.NodeStatusReply] = []
 
-    async def check_peer(peer: NodeId) -> None:
+    async def ask_peer(peer: NodeId) -> None:
         with suppress(DwError):
             async with channels.once(channels.address(peer), peer) as channel:
                 stub = admin_pb2_grpc.AdminStub(channel)
-                reply = await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False)
-            if skips_a_series(Release.parse(reply.node.version), THIS):
-                too_old.append(reply.node)
+                replies.append(await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False))
 
-    await for_each_concurrent(list(peers), check_peer, at_once=ASKED_AT_ONCE)
-    if too_old:
-        name, release = min((node.name, node.version) for node in too_old)
+    await for_each_concurrent(list(peers), ask_peer, at_once=ASKED_AT_ONCE)
+    if any(group.version >= PREVIOUS_SERIES.version for reply in replies for group in reply.groups):
+        return  # this node is new, or has lost its data directory
+    first = Release(THIS.major, THIS.minor, 0)
+    if earlier := [reply.node for reply in replies if Release.parse(reply.node.version) < first]:
+        name, release = min((node.name, node.version) for node in earlier)
         raise VersionRefused(
             "release.skipped",
-            f"node {name} runs dwd {release}, and dwd {THIS} cannot run alongside it",
-            hint=f"run dwd {release} here and upgrade one series at a time, or stop every node before you start {THIS}",
+            f"node {name} runs dwd {release}, and dwd {THIS} joins only a cluster finalized at {PREVIOUS_SERIES.name}",
+            hint=(
+                f"run dwd {release} here, upgrade one series at a time and run `dwctl upgrade finalize` after each; "
+                f"or stop every node before you start {THIS}"
+            ),
         )

@@ -1,6 +1,6 @@
 """Collects the status of every daemon into a `ClusterSnapshot`, which an upgrade uses to decide its next step.
 
-It uses only calls that release 1.0 supports, because the nodes may still run an old release.
+It uses only calls that the previous release supports, because the nodes may still run it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Queries the daemons' status, certificates and disks for the checks that run before an upgrade.
 
-It uses only calls that release 1.0 supports, because the nodes may still run an old release.
+It uses only calls that the previous release supports, because the nodes may still run it.
 """
 
 from __future__ import annotations

@@ -43,7 +43,7 @@ async def test_rollback_lasts_when_a_switch_arrives_just_before_it_expires(monke
         await switch(node, release)
 
     async def slow(node: NodeRow, release: Release, *_: object) -> None:
-        monkeypatch.undo()
+        monkeypatch.setattr(site, "switch", switch)
         sent.set()
         await asyncio.shield(site.cluster.loop.create_task(arrive(node, release), context=Context()))
 

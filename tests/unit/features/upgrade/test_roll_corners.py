@@ -19,7 +19,16 @@ from dwd.features.upgrade import node_upgrader
 from dwd.features.upgrade.core import preflight
 from dwd.features.upgrade.core.preflight import Daemon
 from dwd.features.upgrade.core.status import upgrade_status
-from dwd.features.upgrade.core.values import FINALIZE, ROLL, ROLLBACK, Phase, Stage, Straggler
+from dwd.features.upgrade.core.values import (
+    FINALIZE,
+    ROLL,
+    ROLLBACK,
+    Phase,
+    Stage,
+    Upgrade,
+    UpgradeSpec,
+    close_if_overtaken,
+)
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import NodeRow, Role
 from tests.support.fakes.upgrade_site import CATCH_UP_SECONDS, FIRST, NEW, OLD, START_SECONDS, Site
@@ -199,18 +208,6 @@ async def test_canary_fails_when_its_hook_stops_runner_after_runner(monkeypatch:
     failed(site.cluster.job(job), "upgrade.rolled_back", "check whether the hook stops its caller")
 
 
-@virtually
-async def test_no_node_switches_itself_when_an_old_record_names_it_as_straggler() -> None:
-    site = Site(zones="a")
-    await site.run(soak="0", waive="quorum")
-    straggler = Straggler(node="n1")
-    await site.store.change(
-        1, lambda old: replace(old, source=FIRST, phase=Phase.ROLLED_BACK, straggler=straggler), fence=None
-    )
-    await asyncio.sleep(20)
-    assert (site.releases(), site.upgrade.straggler) == ({NEW}, straggler)
-
-
 async def test_a_runbook_is_no_way_for_an_operator_to_finalise() -> None:
     list_jobs_and_methods()  # loads the messages of all services, as a daemon does
     context: Any = MagicMock()
@@ -239,3 +236,13 @@ async def test_node_gets_its_clients_back_soon_when_it_took_long_to_leave() -> N
         one.took_ms[Stage.SWITCHING] + one.took_ms[Stage.CATCHING_UP] for one in await site.store.list_node_upgrades(1)
     ]
     assert 0 < max(away_ms) <= 1000 * (START_SECONDS + CATCH_UP_SECONDS + 2 * node_upgrader.POLL_SECONDS)
+
+
+@pytest.mark.parametrize("phase", [Phase.ROLLING, Phase.UPGRADED, Phase.ROLLING_BACK])
+def test_upgrade_that_an_old_release_left_open_belongs_to_no_job(phase: Phase, monkeypatch) -> None:
+    monkeypatch.undo()
+    left = Upgrade(number=1, order=UpgradeSpec(target="1.5.0"), source="1.4.0", phase=phase, job=7)
+    closed = close_if_overtaken(left)
+    assert (closed.is_open, closed.job) == (False, 0)
+    current = replace(left, order=UpgradeSpec(target="2.0.0"), source="1.5.0")
+    assert close_if_overtaken(current) == current

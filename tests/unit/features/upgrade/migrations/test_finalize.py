@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import DwError, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
 from dwd.base.releases import THIS, series_for_active_version
@@ -174,13 +174,12 @@ async def test_batches_stay_small_when_a_node_is_overloaded(monkeypatch: pytest.
     ("hurt", "code"),
     [
         (lambda world: world.announce(2, NEWEST), "migration.nodes_behind"),
-        (lambda world: world.answers.update({2: VersionRefused("rpc.unknown", "no")}), "migration.nodes_behind"),
         (lambda world: world.answers.update({2: DOWN}), "migration.node_silent"),
         (lambda world: world.answers.update({2: NodeVersions(checksums={NEXT: "0"}, groups=())}), CHECKSUM_CHANGED),
         (lambda world: world.answers.update({2: changed_earlier(world)}), CHECKSUM_CHANGED),
         (lambda world: world.send(0, SetSetting(name="version_max", value=str(NEWEST))), "migration.held_back"),
     ],
-    ids=["old row", "old daemon", "down", "other checksum", "other earlier checksum", "version_max"],
+    ids=["old row", "down", "other checksum", "other earlier checksum", "version_max"],
 )
 @virtually
 async def test_nothing_is_raised_unless_every_node_runs_these_migrations(hurt: Any, code: str) -> None:
@@ -280,16 +279,6 @@ async def test_way_back_cuts_the_log_of_a_replica_that_came_while_others_cut(mon
     await ended(world)
     monkeypatch.setattr(world, "cut_logs", cut_logs)
     assert ((await ended(world, BACK)).state, uncut) == (JobState.DONE, set())
-
-
-@virtually
-async def test_way_back_says_what_to_do_when_a_node_has_gone_back_too_early() -> None:
-    world = started(objects=0)
-    await ended(world)
-    world.answers[3] = VersionRefused("rpc.unknown", "no")
-    job = await begun(world, BACK)
-    await asyncio.sleep(5)
-    assert "n3 changed its release too early" in world.cluster.job(job).blocker
 
 
 @pytest.mark.campaign

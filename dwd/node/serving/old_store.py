@@ -1,0 +1,90 @@
+"""Keeps a node from serving until its replica of the control group has the active version OLDEST_SERVED.
+
+Until then the node runs only what the upgrade of an old store needs (`dwd.meta.workers.old_store`), and what an
+operator needs to see its state or recover its quorum. All other code may therefore assume that version. A new replica
+passes through the earlier versions too, so a node that joins waits here for a moment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dwd.base.errors import Unavailable
+from dwd.base.ids import CONTROL_GROUP
+from dwd.cluster.sharding.resharder import Resharder
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.rows import Liveness
+from dwd.meta.core.versions import OLDEST_SERVED
+from dwd.meta.disk.vacuum_worker import VacuumWorker
+from dwd.meta.workers.liveness import LivenessWorker
+from dwd.meta.workers.membership import MembershipWorker
+from dwd.meta.workers.old_store import OldStoreUpgrader, explain_wait
+from dwd.net.discovery.finder import Finder
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Effect, Request
+from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.data_dir.version_guard import VersionGuard
+from dwd.node.identity.renewal import CertificateWorker
+from dwd.node.membership.announce import AnnounceWorker
+from dwd.node.membership.removal import RemovalWorker
+from dwd.node.metadata_copy.worker import MetadataCopy
+from dwd.runtime.workers import WorkerRunner
+
+EARLY_WORKERS = frozenset(
+    worker.name
+    for worker in (
+        AnnounceWorker,
+        CertificateWorker,
+        DeviceMonitor,
+        Finder,
+        LivenessWorker,
+        MembershipWorker,
+        MetadataCopy,
+        OldStoreUpgrader,
+        RemovalWorker,
+        Resharder,
+        VacuumWorker,
+        VersionGuard,
+    )
+)
+EARLY_CALLS = ("Admin/ClusterStatus", "Admin/NodeStatus", "Admin/ListWorkers", "Consensus/", "Operators/WhoAmI")
+"""The admin methods, and with a trailing slash the services, that are answered meanwhile."""
+
+
+class VersionBarrier:
+    """Holds back a node's workers and refuses its requests, if created below OLDEST_SERVED. It opens only once."""
+
+    def __init__(self, meta: MetaClient, workers: WorkerRunner, middleware: Middleware) -> None:
+        self._meta, self._workers, self._middleware = meta, workers, middleware
+        self._unwatch: Callable[[], None] | None = None
+        if meta.version(CONTROL_GROUP) < OLDEST_SERVED:
+            workers.hold_all_except(EARLY_WORKERS)
+            middleware.checks.insert(0, self._refuse)
+            self._unwatch = meta.view.watch(self._open_if_upgraded)
+
+    @property
+    def is_closed(self) -> bool:
+        return self._unwatch is not None
+
+    def explain(self) -> str:
+        """Returns why the node does not serve yet and what to do, or an empty string."""
+        if not self.is_closed:
+            return ""
+        topology = self._meta.view.topology_or_none()
+        if topology is None or topology.cluster is None:
+            return "this node has not loaded the cluster state yet"
+        down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN}
+        wait = explain_wait(topology, down.__contains__) or "it needs a quorum of the control group"
+        return f"the store is being upgraded from an earlier release: {wait}"
+
+    def _refuse(self, request: Request) -> None:
+        if self.is_closed and request.effect is not Effect.SIGN_IN and not request.action.startswith(EARLY_CALLS):
+            raise Unavailable("upgrade.old_store", self.explain(), hint="try again; see `dwctl help upgrade-by-hand`")
+
+    def _open_if_upgraded(self) -> None:
+        if self._unwatch is not None and self._meta.version(CONTROL_GROUP) >= OLDEST_SERVED:
+            self._unwatch()
+            self._unwatch = None
+            # A request may be iterating over the old list.
+            self._middleware.checks = [check for check in self._middleware.checks if check != self._refuse]
+            self._workers.release_all()
