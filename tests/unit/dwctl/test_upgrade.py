@@ -17,7 +17,7 @@ from dwd.base.errors import Unavailable
 from dwd.features.upgrade.core.arguments import parse_spec
 from dwd.features.upgrade.core.values import Method, OnFailure, Stage, UpgradeSpec
 from dwd.features.upgrade.preflight import RELEASE_SECONDS, SOURCE_SECONDS
-from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
+from dwd.pb.admin.v1 import jobs_pb2
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 from tests.support.cli.scripted_node import Node, Ran
 
@@ -31,15 +31,6 @@ ROLLING = pb.UpgradeStatus(
         pb.UpgradePassage(node_name="n2", release="1.1.0", stage="done", seconds={"leaving": 5, "switching": 1.5})
     ],
 )
-
-
-def running(*releases: str) -> admin_pb2.ClusterStatusReply:
-    """A node without a release does not answer."""
-    nodes = [
-        admin_pb2.NodeInfo(name=f"n{n}", grpc=f"10.0.0.{n}:7400", version=release, state="up" if release else "down")
-        for n, release in enumerate(releases, start=1)
-    ]
-    return admin_pb2.ClusterStatusReply(nodes=nodes)
 
 
 def in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, method: str, *answers: Any) -> list[Any]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 
 from dwd.base.errors import DwError, VersionRefused
 from dwd.base.ids import NodeId
@@ -15,7 +16,9 @@ from dwd.base.releases import PREVIOUS_SERIES, THIS, Release
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2 as pb
-from dwd.pb.admin.v1 import admin_pb2_grpc
+from dwd.pb.admin.v1.admin_pb2_grpc import AdminStub
+from dwd.pb.upgrade.v1.migrating_pb2 import TellVersionsRequest
+from dwd.pb.upgrade.v1.migrating_pb2_grpc import MigratingStub
 from dwd.runtime.concurrency import for_each_concurrent
 
 ASK_SECONDS = 2.0
@@ -29,19 +32,21 @@ async def require_compatible_peers(channels: Channels, peers: Iterable[NodeId], 
     """
     if active_version >= PREVIOUS_SERIES.version:
         return
-    replies: list[pb.NodeStatusReply] = []
+    nodes, versions = list[pb.NodeInfo](), {0}
 
     async def ask_peer(peer: NodeId) -> None:
         with suppress(DwError):
             async with channels.once(channels.address(peer), peer) as channel:
-                stub = admin_pb2_grpc.AdminStub(channel)
-                replies.append(await call(stub.NodeStatus, pb.NodeStatusRequest(), seconds=ASK_SECONDS, mutation=False))
+                ask = partial(call, seconds=ASK_SECONDS, mutation=False)
+                nodes.append((await ask(AdminStub(channel).NodeStatus, pb.NodeStatusRequest())).node)
+                held = await ask(MigratingStub(channel).TellVersions, TellVersionsRequest())
+                versions.update(group.version for group in held.groups)
 
     await for_each_concurrent(list(peers), ask_peer, at_once=ASKED_AT_ONCE)
-    if any(group.version >= PREVIOUS_SERIES.version for reply in replies for group in reply.groups):
+    if max(versions) >= PREVIOUS_SERIES.version:
         return  # this node is new, or has lost its data directory
     first = Release(THIS.major, THIS.minor, 0)
-    if earlier := [reply.node for reply in replies if Release.parse(reply.node.version) < first]:
+    if earlier := [node for node in nodes if Release.parse(node.version) < first]:
         name, release = min((node.name, node.version) for node in earlier)
         raise VersionRefused(
             "release.skipped",
