@@ -84,10 +84,10 @@ class Purge:
     the fragments that were deleted during the search.
     """
 
-    def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
-        """Prepares the purge with the ID `order`. If `order` is None, progress is not saved to disk."""
+    def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int) -> None:
+        """Prepares the purge with the ID `order`."""
         directory = PassDirectory(files=device.files, path=device.path / "passes", run=device.run)
-        self._passes = Passes(clock, None if order is None else directory)
+        self._passes = Passes(clock, directory)
         self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
         self._may_resume = not device.lost_places  # a rebuilt index can bring deleted fragments back
         self.volumes, self._buckets = device.volumes, buckets

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.healing.heal_queue import HealQueue
@@ -19,9 +18,4 @@ class HealContext:
     queue: HealQueue
     ledger: RepairLog
     pacing: Pacing
-    recount: Recount | None = None
-
-    def require_recount(self) -> Recount:
-        if self.recount is None:
-            raise InvariantViolation("this node's healing was built without a Recount")
-        return self.recount
+    recount: Recount

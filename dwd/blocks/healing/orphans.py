@@ -147,7 +147,7 @@ class OrphanWorker:
         owner: BlockOwner,
         topology: Topology,
         clock: Clock,
-        fragments: Fragments | None = None,
+        fragments: Fragments,
         options: OrphanOptions | None = None,
         passes: Passes | None = None,
         tasks: Tasks | None = None,
@@ -155,12 +155,10 @@ class OrphanWorker:
     ) -> None:
         """Creates the worker.
 
-        `fragments` is used to ask devices what they hold. Without it, a device that is up is trusted to hold the
-        fragments that the rows list. `get_recovered_ms` returns the time of the last quorum recovery, if there was one.
+        `fragments` is used to ask devices what they hold. `get_recovered_ms` returns the time of the last quorum
+        recovery, if there was one.
         """
         self._get_recovered_ms = get_recovered_ms
-        self.noted = 0
-        """The approximate number of fragment copies that were found unreferenced once and await a second check."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock
         self._fragments, self._options = fragments, options or OrphanOptions()
         self._passes, self._steps = passes or Passes(clock), IsolatedSteps[DeviceId](tasks)
@@ -180,7 +178,6 @@ class OrphanWorker:
             finding_id, suspects = due
             await self._remove_confirmed_orphans(device, suspects)
             await self._passes.remove_finding(name, finding_id)
-            self.noted = max(0, self.noted - len(suspects.copies))
             return True
         return await self._sweep_page(device, name)
 
@@ -205,7 +202,6 @@ class OrphanWorker:
                 shard_ms=max(times),
             )
             await self._passes.add_finding(name, suspects)
-            self.noted += len(unreferenced)
         if len(page) < options.page:
             await self._passes.finish(name)
             return False
@@ -268,8 +264,6 @@ class OrphanWorker:
                 expected.setdefault(device, set()).add(FragmentKey(row.block, index))
 
         async def list_held(device: DeviceId) -> set[FragmentKey]:
-            if self._fragments is None:
-                return expected[device]
             blocks, deadline = sorted({key.block for key in expected[device]}), self._clock.monotonic() + CALL_SECONDS
             return {held.key for held in await self._fragments.held(device, blocks, verify=False, deadline=deadline)}
 
@@ -280,8 +274,6 @@ class OrphanWorker:
 
     async def _list_replaced(self, strays: Mapping[CopyKey, StoredBlock]) -> list[CopyKey]:
         """Returns the strays whose fragments have just been read and verified where their rows list them."""
-        if (fragments := self._fragments) is None:
-            return list(strays)
         by_holder: dict[DeviceId, list[CopyKey]] = {}
         for copy, row in strays.items():
             if (holder := locate_fragments(self._topology, row).get(copy.key.index)) is not None:
@@ -291,7 +283,7 @@ class OrphanWorker:
             copies, sound = by_holder[holder], set[FragmentKey]()
             for start in range(0, len(copies), VERIFIED_AT_ONCE):
                 blocks = sorted({copy.key.block for copy in copies[start : start + VERIFIED_AT_ONCE]})
-                held = await fragments.held(holder, blocks, verify=True, deadline=self._new_deadline())
+                held = await self._fragments.held(holder, blocks, verify=True, deadline=self._new_deadline())
                 sound.update(fragment.key for fragment in held if fragment.sound)
             return [copy for copy in copies if copy.key in sound]
 

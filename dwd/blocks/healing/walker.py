@@ -229,12 +229,8 @@ class Walker:
         full = [walk for walk in walks if walk is not None and walk.full]
         return len(full), sum(walk.counting.blocks for walk in full)
 
-    def record_repair(self, group: GroupId, row: OwnedBlock | StoredBlock) -> None:
-        """Removes a repaired block from the counts, without waiting for the next pass."""
-        self.record_repairs([(group, row)])
-
     def record_repairs(self, repaired: Sequence[tuple[GroupId, OwnedBlock | StoredBlock]]) -> None:
-        """Works like `record_repair`, for a batch."""
+        """Removes repaired blocks from the counts, without waiting for the next pass."""
         if not (led := [(self._shards[group], row) for group, row in repaired if group in self._shards]):
             return
         rows = [row.stored if isinstance(row, OwnedBlock) else row for _, row in led]

@@ -86,6 +86,6 @@ def dr_context(context: FeatureContext) -> DrContext:
         own_directories=(context.paths.data, context.paths.identity, *context.device_paths),
         jobs=context.jobs,
         make_damage_scan=lambda **options: DamageScan(
-            context.regions.objects, context.healing.require_recount(), context.topology, **options
+            context.regions.objects, context.healing.recount, context.topology, **options
         ),
     )

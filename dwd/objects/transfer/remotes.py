@@ -6,7 +6,6 @@ The clients sign requests with the remote's current credentials.
 from __future__ import annotations
 
 import asyncio
-import ssl
 from weakref import WeakValueDictionary
 
 from dwd.base.clock import Clock, Rng
@@ -112,16 +111,13 @@ class Remotes:
             return StoredCredentials(self, row.name)
         return HostCredentials(self._clock, row.profile)
 
-    async def create_server(self, authority: bytes) -> Server:
-        """Creates an unshared connection pool. The caller must close it."""
-        return Server(clock=self._clock, rng=self._rng, authority=await _load_authority(authority))
+    async def create_server(self, authority: bytes, *, proxy_variables: bool) -> Server:
+        """Creates an unshared connection pool. The caller must close it.
 
-    async def create_routed_server(self, authority: bytes, *, proxy_variables: bool) -> Server:
-        """Like `create_server`. With `proxy_variables`, the pool may use the proxy in the environment."""
-        if not proxy_variables:
-            return await self.create_server(authority)
-        trusted = await _load_authority(authority)
-        return Server(clock=self._clock, rng=self._rng, authority=trusted, proxy_variables=True)
+        With `proxy_variables`, the pool may use the proxy in the environment.
+        """
+        trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
+        return Server(clock=self._clock, rng=self._rng, authority=trusted, proxy_variables=proxy_variables)
 
     def _open_feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
         if self._meta.version(CONTROL_GROUP) < VERSION:
@@ -137,9 +133,5 @@ class Remotes:
         if key not in self._servers:
             async with self._creating_server:
                 if key not in self._servers:
-                    self._servers[key] = await self.create_routed_server(row.authority, proxy_variables=proxy_variables)
+                    self._servers[key] = await self.create_server(row.authority, proxy_variables=proxy_variables)
         return self._servers[key]
-
-
-async def _load_authority(authority: bytes) -> ssl.SSLContext | None:
-    return await asyncio.to_thread(client_context, authority, system_too=True) if authority else None

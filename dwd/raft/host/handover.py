@@ -46,26 +46,22 @@ class Handover:
         self._pending: list[_PendingTransfer] = []
         self._target = NO_REPLICA
 
-    def begin(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
-        """Starts a transfer. Raises whatever `Node.transfer_leadership` raises.
+    def begin(
+        self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId], *, with_vote: bool = False
+    ) -> None:
+        """Starts a transfer. With `with_vote`, it hands the only vote to a learner.
 
-        If no target is ready yet, it retries for PATIENCE_TICKS and then fails `future` with SafetyRefused.
+        If no target is ready yet, it retries for PATIENCE_TICKS and then fails `future` with SafetyRefused. Raises
+        whatever `Node.transfer_leadership` or `Node.hand_over_vote` raises.
         """
-        self._begin(core, _PendingTransfer(to=to, deadline=deadline, future=future))
-
-    def begin_with_vote(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
-        """Like `begin`, but hands the only vote to a learner. Raises whatever `Node.hand_over_vote` raises."""
-        self._begin(core, _PendingTransfer(to=to, deadline=deadline, future=future, with_vote=True))
-
-    def _begin(self, core: Node, request: _PendingTransfer) -> None:
         try:
-            self._start_transfer(core, request.to, with_vote=request.with_vote)
+            self._start_transfer(core, to, with_vote=with_vote)
         except SafetyRefused as refusal:
             if refusal.code not in NOT_YET:
                 raise
-            self._pending.append(request)
+            self._pending.append(_PendingTransfer(to=to, deadline=deadline, future=future, with_vote=with_vote))
         else:
-            self._waiting.append((request.deadline, request.future))
+            self._waiting.append((deadline, future))
 
     def _start_transfer(self, core: Node, to: NodeId | None, *, with_vote: bool) -> None:
         status = core.status()

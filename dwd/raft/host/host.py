@@ -302,8 +302,7 @@ class Host(HostView):
             return self._node
         self._engine.wake(group)
         future: asyncio.Future[NodeId] = asyncio.get_running_loop().create_future()
-        begin = replica.handover.begin_with_vote if with_vote else replica.handover.begin
-        begin(replica.core, to, deadline, future)
+        replica.handover.begin(replica.core, to, deadline, future, with_vote=with_vote)
         self._engine.mark_ready(group)
         return await future
 

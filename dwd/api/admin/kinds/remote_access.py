@@ -45,9 +45,7 @@ async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) ->
             may_proxy = (
                 row is None or row.endpoint != entry.endpoint or may_use_proxy_variables(handler.context.meta, row)
             )
-            server = await handler.context.remotes.create_routed_server(
-                entry.authority.encode(), proxy_variables=may_proxy
-            )
+            server = await handler.context.remotes.create_server(entry.authority.encode(), proxy_variables=may_proxy)
             stack.push_async_callback(server.close)
             secret, token = reveal_secret(entry.secret_key), reveal_secret(entry.session_token)
             keys = Keys(access_key=entry.access_key, secret_key=secret, session_token=token)

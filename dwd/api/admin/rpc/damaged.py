@@ -45,7 +45,7 @@ async def list_damaged(context: AdminContext, request: pb.ListDamagedRequest, ro
     loss, notes = await suppose_loss(context, named) if named.ByteSize() else (NO_LOSS, ())
     scan = DamageScan(
         context.regions.objects,
-        context.healing.require_recount(),
+        context.healing.recount,
         context.topology,
         bucket=request.bucket,
         reads_data=request.pages,

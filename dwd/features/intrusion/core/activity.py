@@ -171,15 +171,6 @@ class Overwrites:
         self._last_writes: OrderedDict[int, tuple[float, Writer | None]] = OrderedDict()
         """The encrypted writes without a known earlier read. They have their own limit, so they evict no reads."""
 
-    def read(self, who: str, bucket: str, key: str) -> None:
-        """Like `track_read`, for any object, when all calls come in the order of the requests."""
-        if self.is_tracked(key):
-            _ = self.track_read(who, bucket, key, 0.0)
-
-    def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
-        """Like `track_write`, for any object, when all calls come in the order of the requests."""
-        return self.track_write(who, bucket, key, sample, at=0.0, writer=None) if self.is_tracked(key) else 0
-
     def track_read(self, who: str, bucket: str, key: str, at: float) -> Writer | None:
         """Remembers that the account has read a tracked object.
 

@@ -223,7 +223,7 @@ async def test_repairs_of_newer_blocks_do_not_cancel_out_counted_ones(shard):
     shard.cluster.set_health(4, DeviceHealth.LOST)
     await shard.walk()
     for _ in range(ROWS):
-        shard.walker.record_repair(1, replace(shard.rows[bytes(16)], block=b"new" + bytes(13), missing=(0,)))
+        shard.walker.record_repairs([(1, replace(shard.rows[bytes(16)], block=b"new" + bytes(13), missing=(0,)))])
     assert shard.walker.sum_counts().degraded == len(list_blocks_on(shard, 4))
 
 

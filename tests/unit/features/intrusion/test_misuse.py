@@ -194,9 +194,7 @@ def test_invented_buckets_hide_neither_the_network_nor_the_bucket_of_an_attack()
 def test_names_that_one_node_does_not_follow_are_followed_by_another() -> None:
     def unseen(secret: bytes, names: list[str]) -> list[str]:
         overwrites = Overwrites(secret)
-        for name in names:
-            overwrites.read("user/ann", "ann-1", name)
-        return [name for name in names if not overwrites.record_write("user/ann", "ann-1", name, NOISE)]
+        return [name for name in names if not overwrites.is_tracked(name)]
 
     chosen = unseen(b"the attacker's own", [f"{number}.txt" for number in range(1_000)])
     assert 0.15 < 1 - len(unseen(b"ours", chosen)) / len(chosen) < 0.25

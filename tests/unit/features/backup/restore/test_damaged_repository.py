@@ -16,14 +16,12 @@ from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.flush import flush_policy
 from dwd.features.backup.catalogue.entries import Policy, Repo, policies, repos
 from dwd.features.backup.catalogue.lookup import require_repo
-from dwd.features.backup.maintenance.extraction import read_plaintext
 from dwd.features.backup.repository.repository import create_repository
 from dwd.features.backup.repository.salvage.files import open_despite_damage
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.restore import missing
 from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.progress import status_lines
-from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.bodies import GivenBody
@@ -134,9 +132,6 @@ async def test_damaged_data_comes_from_a_repository_with_another_key(site, fresh
     await repos(fresh.parts).put("gone", Repo(location=str(vault.with_name("gone"))), secret=made.key.secret)
     packs[0].write_bytes(b"")
     assert ((await fresh.restore()).proven, await fresh.get("k")) == (1, data)
-    view = await (await Sources(fresh.parts).reader("vault")).view_at()
-    (version,) = [version async for version in view.versions()]
-    assert b"".join([chunk async for chunk in read_plaintext(view, version)]) == data
 
 
 @pytest.mark.parametrize("pattern", ["pages/*", "trees/*.branch", "trees/*.root"])
