@@ -13,17 +13,17 @@ BUCKETS_PER_PAGE = 1_000
 
 
 def iter_buckets(client: AdminClient, *, without_usage: bool = False, owner: str = "") -> Iterator[admin_pb2.Bucket]:
-    """Yields the buckets by name. dwd 1.4 does not say whether a page is the last, so the rest is then asked for."""
-    after, limit = "", BUCKETS_PER_PAGE
+    """Yields the buckets by name."""
+    after = ""
     while True:
-        request = client.pb.ListBucketsRequest(after=after, limit=limit, without_usage=without_usage, owner=owner)
+        request = client.pb.ListBucketsRequest(
+            after=after, limit=BUCKETS_PER_PAGE, without_usage=without_usage, owner=owner
+        )
         page = client.ask(client.stub.ListBuckets, request)
-        buckets = [bucket for bucket in page.buckets if bucket.name > after]
-        yield from (bucket for bucket in buckets if owner in {"", bucket.owner})
-        if not limit:
+        yield from page.buckets
+        if page.next_after <= after:
             return
-        limit = BUCKETS_PER_PAGE if page.next_after > after else 0
-        after = max((after, page.next_after, *(bucket.name for bucket in buckets)))
+        after = page.next_after
 
 
 def find_bucket(client: AdminClient, name: str) -> admin_pb2.Bucket | None:

@@ -9,7 +9,7 @@ import typer
 
 from dwctl.output import Output, print_stderr
 from dwctl.session import Client, as_document
-from dwd.base.errors import DwError, InvalidArgument, VersionRefused
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 
@@ -75,13 +75,9 @@ def _fetch_limit_option(client: Client, question: lifecycle_pb2.ShowQuotaRequest
     return ""
 
 
-def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:
-    """Fetches a bucket's quota, or returns None if the node is too old to support quotas."""
+def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo:
     request = client.lifecycle_pb.ShowQuotaRequest(holder="bucket", name=name, all_regions=all_regions)
-    try:
-        return client.ask(client.lifecycle.ShowQuota, request)
-    except VersionRefused:
-        return None
+    return client.ask(client.lifecycle.ShowQuota, request)
 
 
 def format_quota_usage(found: lifecycle_pb2.QuotaInfo) -> str:

@@ -82,15 +82,12 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
     Also saves all node addresses in the context, so that dwctl can still connect when the nodes that it knew are down.
     """
     status = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest(), seconds=STATUS_SECONDS)
-    if not status.by_shard:
-        fill_zeros(status.usage)
-        fill_zeros(status.redundancy)
     reporting = [
         *(node for node in status.nodes if node.version),
         *(device for device in status.devices if device.path),
     ]
     for message in reporting:
-        fill_zeros(message)
+        _fill_zeros(message)
     if client.cluster is not None:
         nodes = (
             NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in status.nodes
@@ -99,10 +96,10 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
     return status
 
 
-def fill_zeros(message: Message) -> None:
+def _fill_zeros(message: Message) -> None:
     """Sets each absent optional scalar field of `message` to zero.
 
-    Older daemons omit fields that are zero, whereas dwctl reads an absent field as unknown.
+    A node omits figures that it has nothing to report for, whereas dwctl reads an absent field as unknown.
     """
     for field in message.DESCRIPTOR.fields:
         if field.has_presence and field.message_type is None and not message.HasField(field.name):

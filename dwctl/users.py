@@ -13,7 +13,7 @@ USERS_PER_PAGE = 1_000
 
 
 def iter_users(client: AdminClient, *, with_keys: bool = False) -> Iterator[admin_pb2.User]:
-    """Yields the users by name. `with_keys` lets the node omit those without a key. dwd 1.3 sends all at once."""
+    """Yields the users by name. `with_keys` lets the node omit those without a key."""
     after = ""
     while True:
         request = client.pb.ListUsersRequest(after=after, limit=USERS_PER_PAGE, with_keys=with_keys)

@@ -216,9 +216,8 @@ def is_ready(node: DevNode) -> bool:
 
 
 def has_started(admin: str) -> bool:
-    """Returns whether the startup probe passes. Falls back to the readiness probe for older daemons."""
-    status = fetch_http_status(admin, "/health/started")
-    return (fetch_http_status(admin, "/health/ready") if status == 404 else status) == 200
+    """Returns whether the startup probe passes."""
+    return fetch_http_status(admin, "/health/started") == 200
 
 
 def fetch_http_status(address: str, path: str) -> int:

@@ -304,7 +304,6 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     The file allows SSE-C over plain HTTP, which is safe only on loopback. Other production restrictions are relaxed
     only if the user asked for that.
     """
-    listener = _choose_postgres_section(folder, plan, node)
     lines = [
         "# Overwritten by every dwctl dev up; dev stop and dev start keep edits. deploy/dwd.toml explains every key.",
         "[node]",
@@ -329,8 +328,8 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
         f"default_profile = {json.dumps(plan.profile)}",
         "customer_keys_over_http = true  # safe only on loopback",
         "",
-        *([f"[{listener}]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
-        *_format_tls(folder, node, listener),
+        *(["[postgres]", "enabled = true", f"listen = {json.dumps(node.sql)}", ""] if node.sql else []),
+        *_format_tls(folder, node),
         "[gateway]",
         "workers = 0  # the nodes share this machine's cores",
         "",
@@ -346,19 +345,7 @@ def write_config(folder: DevFolder, plan: Plan, node: DevNode) -> None:
     write_atomically(folder.config(node.name), "\n".join(lines))
 
 
-def _choose_postgres_section(folder: DevFolder, plan: Plan, node: DevNode) -> str:
-    """Returns the name of the dwd.toml section for the PostgreSQL listener: "postgres" or "sql".
-
-    dwd 1.0 calls the section "sql". A cluster created with 1.0 keeps that name until the node's data format is
-    upgraded, because until then the node can still run 1.0.
-    """
-    if not (node.sql and plan.supervision and plan.supervision.release.startswith("1.0.")):
-        return "postgres"
-    marker = folder.data(node.name) / "node.json"
-    return "postgres" if marker.exists() and json.loads(marker.read_text())["format"] != 1 else "sql"
-
-
-def _format_tls(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
+def _format_tls(folder: DevFolder, node: DevNode) -> list[str]:
     """Returns the TLS section of dwd.toml.
 
     Plain HTTP stays enabled, so that users can test a bucket that rejects unencrypted requests.
@@ -366,7 +353,7 @@ def _format_tls(folder: DevFolder, node: DevNode, listener: str) -> list[str]:
     if not folder.s3_certificate.exists():
         return []
     certificate, key = (json.dumps(str(path.resolve())) for path in (folder.s3_certificate, folder.s3_key))
-    sql = [f"{listener}_certificate = {certificate}", f"{listener}_key = {key}"] if node.sql else []
+    sql = [f"postgres_certificate = {certificate}", f"postgres_key = {key}"] if node.sql else []
     return ["[tls]", f"s3_certificate = {certificate}", f"s3_key = {key}", "s3_plain_too = true", *sql, ""]
 
 

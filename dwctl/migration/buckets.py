@@ -90,8 +90,6 @@ class BucketPlanner:
     def _plan_minio_compatibility(self, name: str, *, exists: bool) -> None:
         """Plans to enable MinIO compatibility, unless the bucket already overrides that setting."""
         plan, client = self._plan, self._client
-        if not plan.supports_minio_mode():
-            return
         query = client.settings_pb.ListClusterSettingsRequest(name=_COMPATIBLE, bucket=name)
         values = client.ask(client.settings.ListClusterSettings, query).settings if exists else ()
         if all(value.source != "bucket" for value in values):

@@ -180,9 +180,9 @@ class IdentityPlanner:
             return
         held = {*policies, *(policy_name for group in groups for policy_name in self._get_group_policies(group))}
         self._plan_user_status(name, target, existing, held, enabled=enabled)
-        if not (existing.minio_compatible or existing.keys) and plan.supports_minio_mode():
+        if not (existing.minio_compatible or existing.keys):
             plan.add("user setting", client.stub.SetUser, client.pb.SetUserRequest(name=target, minio_compatible=True))
-        owns_buckets = not existing.minio_compatible and (existing.keys or not plan.supports_minio_mode())
+        owns_buckets = not existing.minio_compatible and existing.keys
         ownership = "have full access to buckets that they create, and " if owns_buckets else ""
         plan.add_note_once(f"unlike in MinIO, users {ownership}may abort their own uploads")
         for policy in sorted(set(attached) - set(existing.policies)):

@@ -10,7 +10,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dwctl.session import Client
-from dwd.base import gates
 from dwd.base.formats.minio_actions import LISTEN
 from dwd.base.formats.minio_policies import Translation, translate_minio_policy
 from dwd.base.units import counted
@@ -18,8 +17,6 @@ from dwd.base.units import counted
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
 
-MINIO_COMPATIBLE_VERSION = gates.MINIO_COMPATIBILITY
-VERSION_SECONDS = 300.0
 _ANY_POLICY = '{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}'
 
 
@@ -51,7 +48,6 @@ class Plan:
     """The notes about access that applications lose. The confirmation prompt repeats them."""
     risks: list[str] = field(default_factory=list)
     """The notes about single kinds of request that may be newly refused. The confirmation prompt repeats them."""
-    _active_version: int | None = field(default=None, init=False)
     _stands_in: bool | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
@@ -94,16 +90,6 @@ class Plan:
     def add_note_once(self, note: str) -> None:
         if note not in self.notes:
             self.notes.append(note)
-
-    def supports_minio_mode(self) -> bool:
-        """Returns whether the cluster supports MinIO compatibility, and adds a note if not."""
-        if self._active_version is None:
-            request = self.client.upgrades_pb.ListMigrationsRequest()
-            reply = self.client.ask(self.client.upgrades.ListMigrations, request, seconds=VERSION_SECONDS)
-            self._active_version = reply.active_version
-        if self._active_version < MINIO_COMPATIBLE_VERSION:
-            self.add_note_once("MinIO compatibility stays off, unless you first finalize the upgrade to dwd 1.3")
-        return self._active_version >= MINIO_COMPATIBLE_VERSION
 
     def count_additions(self) -> Counter[str]:
         return Counter(noun for noun, _ in self.steps)

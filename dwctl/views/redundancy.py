@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from dwd.base.errors import VersionRefused
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -13,12 +12,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import heal_pb2
 
 
-def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply | None:
-    """Returns the bucket's redundancy, or None if the daemon is too old to report it."""
-    try:
-        return client.ask(client.healing.BucketHolding, client.heal_pb.BucketHoldingRequest(bucket=bucket))
-    except VersionRefused:
-        return None
+def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply:
+    return client.ask(client.healing.BucketHolding, client.heal_pb.BucketHoldingRequest(bucket=bucket))
 
 
 def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:

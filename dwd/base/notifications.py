@@ -32,7 +32,6 @@ MINIO_WEBHOOK = "webhook:minio"
 
 A rule cannot select this format, or any bucket owner could have an S3 remote's secret sent as a token.
 """
-MINIO_WEBHOOK_VERSION = gates.MINIO_WEBHOOKS
 WEBHOOK_KEYS = frozenset({"webhook", MINIO_WEBHOOK})
 """The access key IDs of remotes whose address can have a path. In an S3 server's address, a path is a mistake."""
 UNNAMED_WEBHOOK = "_"
@@ -73,7 +72,7 @@ _NAMES = {event: frozenset({f"s3:{event}", f"s3:{event.partition(':')[0]}:*"}) f
 OFFERED = frozenset(name for names in _NAMES.values() for name in names)
 """The event names that a rule may use."""
 OFFERED_BY_FEED = _NAMES[Event.PUT] | _NAMES[Event.COMPLETED] | _NAMES[Event.DELETED] | _NAMES[Event.MARKED]
-"""The event names that a rule may use before OUTBOX_VERSION."""
+"""The event names that a shard's change feed can tell apart."""
 
 
 @frozen
@@ -114,11 +113,6 @@ def encode_rules(rules: Sequence[Rule]) -> bytes:
     """Encodes the rules for storage. Returns b"" if there are none."""
     text = json.dumps([asdict(rule) for rule in rules], separators=(",", ":"))
     return text.encode() + _EXACT_NAMES if rules else b""
-
-
-def to_legacy_rules(kept: bytes) -> bytes:
-    """Returns encoded rules as release 1.1 stores them."""
-    return kept.removesuffix(_EXACT_NAMES)
 
 
 def has_exact_names(kept: bytes) -> bool:

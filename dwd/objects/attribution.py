@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-from dwd.base.ids import CONTROL_GROUP, JobId, job_name
+from dwd.base.ids import JobId, job_name
 from dwd.base.versions import Versioning
-from dwd.base.writers import ANONYMOUS, CLUSTER, UNKNOWN, VERSION, Writer, add_writer
+from dwd.base.writers import ANONYMOUS, CLUSTER, Writer, add_writer
 from dwd.meta.client import MetaClient
 from dwd.net.middleware.current import get_writing_request
 from dwd.objects.values import Caller
 
 
-def identify_writer(meta: MetaClient, caller: Caller) -> Writer:
-    """Returns the writer to record for the caller, or UNKNOWN while the active version records none."""
-    if meta.version(CONTROL_GROUP) < VERSION:
-        return UNKNOWN
+def identify_writer(caller: Caller) -> Writer:
+    """Returns the writer to record for the caller."""
     if caller.user:
         return Writer(caller.user, caller.access_key)
     if not caller.admin:

@@ -8,14 +8,12 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.settings.frameworks import enabled_frameworks
-from dwd.meta.core.control.iam.entities import VERSION, Entity
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
-from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
@@ -36,7 +34,7 @@ from dwd.objects.access_port import OwnedAcl
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access, require_expected_owner
 from dwd.objects.context import Context, bucket_row
-from dwd.objects.documents import require_control_version, store_document
+from dwd.objects.documents import store_document
 from dwd.objects.grantees import is_ignored_acl, is_user, public_blocked_error, resolve_requested_acl
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.objects.values import Caller
@@ -56,19 +54,13 @@ async def set_policy(
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     parsed_policy = await read_policy_to_store(context.meta, document, bucket)
     await _require_principals_exist(context, parsed_policy, deadline=deadline)
-    if any(statement.principals.signed_in for statement in parsed_policy.statements):
-        require_control_version(context, gates.ACCOUNT_DENIALS)
-    if mentions_sessions(document):
-        require_control_version(context, VERSION)
     block = read_public_access_block(context.rules.documents(bucket))
     lifted = b""
     if block is not None and block.block_public_policy and is_public_policy(parsed_policy):
         if not (may_unblock and await _can_unblock_public_policy(context, caller, bucket, deadline=deadline)):
             raise public_blocked_error("policies", "BlockPublicPolicy")
         lifted = encode_access_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
-    await store_document(
-        context, bucket, POLICY, document, writer=identify_writer(context.meta, caller), deadline=deadline
-    )
+    await store_document(context, bucket, POLICY, document, writer=identify_writer(caller), deadline=deadline)
     if lifted:  # last, so that a failure never exposes the previous policy
         await store_document(
             context,
@@ -76,7 +68,7 @@ async def set_policy(
             BLOCK,
             lifted,
             replaces=b"",
-            writer=identify_writer(context.meta, caller),
+            writer=identify_writer(caller),
             deadline=deadline,
         )
 
@@ -99,7 +91,7 @@ async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: s
 
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     await _require_policy_access(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
-    await store_document(context, bucket, POLICY, b"", writer=identify_writer(context.meta, caller), deadline=deadline)
+    await store_document(context, bucket, POLICY, b"", writer=identify_writer(caller), deadline=deadline)
 
 
 async def is_bucket_public(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -130,7 +122,7 @@ async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, 
         bucket,
         ACL,
         b"" if private else encode_acl(new_acl),
-        writer=identify_writer(context.meta, caller),
+        writer=identify_writer(caller),
         deadline=deadline,
     )
 
@@ -154,9 +146,7 @@ async def set_ownership(
             hint="make the bucket's ACL private first",
         )
     document = REMOVED if wanted is None else b"" if wanted is Ownership.ENFORCED else wanted.value.encode()
-    await store_document(
-        context, bucket, OWNERSHIP, document, writer=identify_writer(context.meta, caller), deadline=deadline
-    )
+    await store_document(context, bucket, OWNERSHIP, document, writer=identify_writer(caller), deadline=deadline)
 
 
 async def get_public_access_block(
@@ -176,9 +166,7 @@ async def set_public_access_block(
 ) -> None:
     await authorize_bucket(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     document = REMOVED if wanted is None else encode_access_block(wanted)
-    await store_document(
-        context, bucket, BLOCK, document, writer=identify_writer(context.meta, caller), deadline=deadline
-    )
+    await store_document(context, bucket, BLOCK, document, writer=identify_writer(caller), deadline=deadline)
 
 
 async def _require_policy_access(

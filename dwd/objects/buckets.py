@@ -13,7 +13,7 @@ from contextvars import ContextVar
 from dataclasses import replace
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.writers import UNKNOWN, Writer
@@ -43,9 +43,9 @@ from dwd.objects.authorisation import (
     require_expected_owner,
 )
 from dwd.objects.context import Context, bucket_info, bucket_row, read_current_bucket
-from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, EncryptionOptions, encode_options
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.core.names import NEW_BUCKET_NAME
-from dwd.objects.documents import read_document, require_control_version, store_document
+from dwd.objects.documents import read_document, store_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
@@ -197,8 +197,6 @@ async def set_bucket_at_rest(
     Raises NotFound objects.no_such_bucket or objects.no_such_named_key, InvalidArgument, or PermissionDenied.
     """
     await authorize_bucket(context, caller, Action.PUT_ENCRYPTION_CONFIGURATION, bucket, deadline=deadline)
-    if options is not None and options.blocks_customer_keys:
-        require_control_version(context, OPTIONS_VERSION)
     chosen = default_encryption(context) if to_default else encryption
     while True:  # retries until the deadline, so that a compression change never undoes an encryption change
         row = await read_current_bucket(context, bucket, deadline=deadline)
@@ -213,10 +211,10 @@ async def set_bucket_at_rest(
             if error.code != "meta.bucket_changed":
                 raise
     before, after = _describe_at_rest(row.at_rest), _describe_at_rest(at_rest)
-    writer = identify_writer(context.meta, caller)
+    writer = identify_writer(caller)
     record_audit_change(AT_REST, before, after)
     await record_setting_change(context, bucket, AT_REST, before.encode(), after.encode(), writer, deadline=deadline)
-    if options is not None and context.meta.version(CONTROL_GROUP) >= OPTIONS_VERSION:
+    if options is not None:
         document = encode_options(options)
         if document != await read_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
             await store_document(context, row.name, ENCRYPTION_OPTIONS, document, writer=writer, deadline=deadline)
@@ -235,7 +233,7 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
     await context.gate.await_open(deadline=deadline)
     if context.meta.view.get_strong_config(row.name):
         raise strong_unsupported_error(row.name, "deleting the bucket")
-    token = BUCKET_REMOVER.set(identify_writer(context.meta, caller))
+    token = BUCKET_REMOVER.set(identify_writer(caller))
     try:
         await context.meta.delete_bucket(row.name, deadline=deadline)
     finally:

@@ -11,8 +11,8 @@ from functools import partial
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
-from dwd.base.notifications import KIND, OUTBOX_VERSION, RequestOrigin
+from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.notifications import KIND, RequestOrigin
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
 from dwd.base.versions import LATEST, UNLOCKED, Lock
@@ -22,6 +22,7 @@ from dwd.blocks.placement.goals import GOAL, with_goal
 from dwd.blocks.placement.policies import class_policy
 from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
+from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.idempotency import Once
@@ -66,8 +67,6 @@ ROWS_A_PIECE = 32
 
 This many rows take a few milliseconds if each has hundreds of headers.
 """
-_TOO_EARLY = frozenset({"meta.version_needed", "meta.command_version"})
-"""The error codes for a command that is too new for its shard. Older leaders use meta.command_version."""
 _UNDER_QUOTA = (PutObject, CopyInsideShard, CompleteUpload)
 ANONYMOUS = "Anonymous"
 REQUEST_ID_CHARACTERS_MAX = 128
@@ -193,7 +192,7 @@ async def propose(
             if limited_shard is None or limited_shard == context.meta.view.group_of(row.name, command.key):
                 raise context.quotas.annotate_error(error, row) from None
         except Conflict as error:
-            if error.code in _TOO_EARLY:
+            if error.code == TOO_EARLY:
                 raise upgrade_pending_error() from error
             if error.code != "meta.bucket_stale":
                 raise
@@ -343,7 +342,7 @@ def build_notification_origin(meta: MetaClient, row: BucketRow) -> RequestOrigin
     if KIND not in view.documents(row.name) and (local_row := view.bucket(row.name)) and local_row.epoch >= row.epoch:
         return None
     request = get_writing_request()
-    if request is None or request.bucket != row.name or meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
+    if request is None or request.bucket != row.name:
         return None
     return RequestOrigin(
         action=request.action,

@@ -15,10 +15,10 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard import commands, extents
+from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.access.acl import AclSpec
@@ -26,18 +26,18 @@ from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
-from dwd.objects.checksum_support import require_checksum_supported, with_checksum
+from dwd.objects.checksum_support import with_checksum
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import require_same_rules, validate_copy
 from dwd.objects.context import Context, lock_for, propose
-from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.headers import decode_headers, encode_without_writer
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.multipart import prepare_part_upload, put_part
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.ports import ObjectReader
-from dwd.objects.put import encode_stored_headers, put, shard_precondition
+from dwd.objects.put import put, shard_precondition
 from dwd.objects.read import Reader, open_object
 from dwd.objects.regions_port import BORROWED
 from dwd.objects.values import (
@@ -120,7 +120,6 @@ async def copy(
     row, new_headers = access.row, headers(reader.info.headers)
     access.require(Action.PUT_OBJECT, key)
     must_inspect = await validate_copy(context, row, key, new_headers, reader.info.size, deadline=deadline)
-    require_checksum_supported(context, checksum)
     kind, reusable = _plan_checksum(reader.info.checksum, checksum)
     # A copy onto itself with the same headers is meant to re-encrypt the object.
     onto_itself = (source.bucket, source.key) == (bucket, key) and _has_same_headers(new_headers, reader.info.headers)
@@ -215,7 +214,6 @@ def can_share_blocks(context: Context, source: Reader, bucket: str, key: str) ->
         and not (source.encryption_metadata or info.headers.storage_class)
         and info.bucket == bucket
         and view.group_of(bucket, info.key) == view.group_of(bucket, key)
-        and context.meta.version(CONTROL_GROUP) >= extents.VERSION
     )
 
 
@@ -227,7 +225,6 @@ async def share_part(
     Returns None if the bytes must be copied instead, which happens in these cases:
     * The upload is encrypted, is scanned for sensitive data, or has a storage class or checksum.
     * The source has changed, or is now in another shard.
-    * The shard does not support references to byte ranges of blocks yet.
     """
     row, upload = await prepare_part_upload(
         context, caller, source.info.bucket, key, upload_id, number, deadline=deadline
@@ -259,7 +256,7 @@ async def share_part(
             deadline=deadline,
         )
     except (Conflict, Unavailable) as error:
-        if error.code not in {"meta.source_changed", KEY_ELSEWHERE, "objects.upgrade_under_way"}:
+        if error.code not in {"meta.source_changed", KEY_ELSEWHERE}:
             raise
         return None
     return PartInfo(number=number, size=size, etag=etag, modified_unix_ms=stamp_ms(receipt.stamp), checksum=None)
@@ -311,7 +308,7 @@ async def _share(
     deadline: float,
 ) -> ObjectInfo | None:
     """Commits a copy that shares the source's blocks. Returns None if a shard split has separated the two keys."""
-    encoded = encode_stored_headers(context, headers)
+    encoded = encode_without_writer(headers)
     condition, info = shard_precondition(precondition), reader.info
     sealing = reader.unsealer.build_copy_envelope(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
@@ -326,7 +323,7 @@ async def _share(
                 source_bucket=source.bucket,
                 source_key=source.key,
                 source_etag=info.etag,
-                headers=add_writer(encoded, identify_writer(context.meta, caller)),
+                headers=add_writer(encoded, identify_writer(caller)),
                 precondition=condition,
                 sealing=sealing,
                 source_sealing=reader.encryption_metadata,

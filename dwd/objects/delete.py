@@ -51,7 +51,7 @@ async def delete(
             bucket_epoch=now.epoch,
             precondition=condition,
             versioning=now.versioning,
-            marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
+            marker_headers=add_writer(b"", identify_writer(caller)),
         ),
         deadline=deadline,
         once=build_dedup_token(
@@ -125,7 +125,7 @@ async def delete_if_matches(
                     bucket_epoch=now.epoch,
                     versioning=now.versioning,
                     seen=seen,
-                    marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
+                    marker_headers=add_writer(b"", identify_writer(caller)),
                 ),
                 deadline=deadline,
             )

@@ -8,22 +8,19 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.events import TEXT_BYTES_MAX
 from dwd.base.formats.classification import CLASSIFICATION
-from dwd.base.formats.classification import VERSION as CLASSIFICATION_VERSION
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.notifications import KIND as NOTIFICATION
-from dwd.base.notifications import OFFERED_BY_FEED, OUTBOX_VERSION, decode_rules, to_legacy_rules
+from dwd.base.notifications import decode_rules
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import Versioning
 from dwd.base.writers import UNKNOWN, Writer
 from dwd.meta.core.command_versions import TOO_EARLY
-from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
-from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
+from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, SUSPENDED, VERSIONING
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.net.middleware.current import guard_change, has_current_request, record_audit_change
 from dwd.net.middleware.guard import DocumentChange, ReplicationChange
@@ -39,10 +36,6 @@ from dwd.objects.values import Caller
 
 MIGRATION = "migration"
 """The document kind that records the progress of `dwctl migrate` on a bucket. Only the admin API exposes it."""
-WEBSITE_VERSION = gates.WEBSITES
-_SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
-"""The version that the control group must have before each of these kinds is stored. Older nodes would ignore them."""
-_REPLACES_VERSION = gates.CONDITIONAL_DOCUMENTS
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
 """The document kinds that affect object writes.
 
@@ -114,16 +107,11 @@ async def set_document(
     replaces: bytes | None = None,
     deadline: float,
 ) -> None:
-    """Checks access and stores the document. An empty document removes the setting.
-
-    Raises Unavailable while a cluster upgrade is under way.
-    """
+    """Checks access and stores the document. An empty document removes the setting."""
     row = await authorize_bucket(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
-    if replaces is not None:
-        require_control_version(context, _REPLACES_VERSION)
     if kind == NOTIFICATION and document and stands_in_for_minio(context.meta.view):
         await _require_known_targets(context, row.name, document, deadline=deadline)
-    writer = UNKNOWN if kind == MIGRATION else identify_writer(context.meta, caller)
+    writer = UNKNOWN if kind == MIGRATION else identify_writer(caller)
     await store_document(context, row.name, kind, document, replaces=replaces, writer=writer, deadline=deadline)
 
 
@@ -138,18 +126,13 @@ async def store_document(
     deadline: float,
 ) -> None:
     """Stores the document without an access check, and waits until this node's replica of the control group has it."""
-    require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
-    if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
-        _require_supported_events(document)
-        document = to_legacy_rules(document)
     federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
     previous, must_read_previous = replaces, replaces is None and (has_current_request() or writer != UNKNOWN)
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:
-            previous = await read_document(context, bucket, kind, deadline=deadline)
-            replaces = previous if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
+            previous = replaces = await read_document(context, bucket, kind, deadline=deadline)
         change = (
             ReplicationChange(bucket=bucket, before=previous or b"", after=document)
             if kind == REPLICATION
@@ -183,11 +166,6 @@ async def _require_known_targets(context: Context, bucket: str, rules: bytes, *,
                 f"A specified destination ARN does not exist: there is no webhook target {name}. "
                 f"Define it with MINIO_NOTIFY_WEBHOOK_* or `dwctl remote add {name}`.",
             )
-
-
-def _require_supported_events(rules: bytes) -> None:
-    if not all(OFFERED_BY_FEED.issuperset(rule.events) for rule in decode_rules(rules)):
-        raise upgrade_pending_error()
 
 
 def _format_for_audit(kind: str, document: bytes) -> str:

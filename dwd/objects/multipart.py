@@ -30,9 +30,6 @@ from dwd.objects.at_rest import (
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import (
-    checksum_if_supported,
-    drop_unsupported_checksums,
-    require_checksum_supported,
     with_checksum,
 )
 from dwd.objects.completion import assemble_parts
@@ -44,13 +41,13 @@ from dwd.objects.core.checksums import (
     encode_checksum_spec,
     parse_checksum_spec,
 )
-from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.headers import decode_headers, encode_without_writer
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
 from dwd.objects.listing import build_part_info, upload_info
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.part_access import authorize_part
-from dwd.objects.put import encode_stored_headers, shard_precondition
+from dwd.objects.put import shard_precondition
 from dwd.objects.retried_completion import no_such_upload_error, replay_completion
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
@@ -106,8 +103,7 @@ async def create_upload(
     upload = upload_ids.build_upload_id(digits, context.meta.view.federation())
     protection = choose_protection(context.keys, row, key, encryption, headers)
     sealing = protection.build_key_envelope()
-    encoded = encode_stored_headers(context, headers, initiator=access.choose_recorded_initiator(headers))
-    require_checksum_supported(context, checksum_kind)
+    encoded = encode_without_writer(headers, initiator=access.choose_recorded_initiator(headers))
     checksum = encode_checksum_spec(checksum_kind, composite=checksum_composite)
     receipt = await propose(
         context,
@@ -117,7 +113,7 @@ async def create_upload(
             key=key,
             bucket_epoch=protection.require_current(current).epoch,
             upload=upload,
-            headers=add_writer(encoded, identify_writer(context.meta, caller)),
+            headers=add_writer(encoded, identify_writer(caller)),
             checksum=checksum,
             sealing=sealing,
         ),
@@ -160,7 +156,7 @@ async def put_part(
     upload = Upload(context, target, packer, inline=False, short_blocks=True, deadline=deadline)
     body = with_checksum(context, body, parse_checksum_spec(pending.checksum)[0])
     stored = await upload.run(screen_part_body(context, pending, body))
-    checksum, deadline = checksum_if_supported(context, body.checksum()), upload.deadline
+    checksum, deadline = body.checksum(), upload.deadline
     staged = stored.staged or context.meta.random_id()
 
     def build_command(current: BucketRow) -> commands.PutPart:
@@ -241,7 +237,6 @@ async def complete_upload(
     upload = upload_info(pending)
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
         check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
-    parts, claim = drop_unsupported_checksums(context, parts, claim)
     assembled = await run_in_steps(assemble_parts(upload, parts, stored, claim))
     chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(pending.headers)
     await _check_content(context, row, pending, chosen, claim.customer_key, deadline=deadline)

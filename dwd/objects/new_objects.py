@@ -9,7 +9,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument, PermissionDenied
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import LockMode
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.acl import AclSpec, Canned, Grant, Permission, canned_acl
@@ -22,8 +21,8 @@ from dwd.objects.access.stored_format import decode_object, encode_object
 from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
-from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, decode_options
-from dwd.objects.documents import cached_document, require_control_version
+from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, decode_options
+from dwd.objects.documents import cached_document
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
 from dwd.objects.iam.generations import record_generations
@@ -74,7 +73,7 @@ def _check_encryption_options(
 ) -> KmsOptions | None:
     """Checks the encryption, and returns the KMS options to store.
 
-    Raises PermissionDenied, InvalidArgument or Unavailable.
+    Raises PermissionDenied or InvalidArgument.
     """
     options = decode_options(cached_document(context, row.name, ENCRYPTION_OPTIONS))
     if encryption.mode is EncryptionMode.CUSTOMER_KEY and options.blocks_customer_keys:
@@ -84,10 +83,8 @@ def _check_encryption_options(
             raise InvalidArgument("s3.invalid_argument", "An encryption context requires aws:kms encryption.")
         return None
     bucket_key = options.bucket_key if requested.bucket_key is None else requested.bucket_key
-    if requested.context:
-        require_control_version(context, OPTIONS_VERSION)
-    elif not bucket_key or context.meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
-        return None  # release 1.1 accepts the flag without keeping it, and such writes must work during an upgrade
+    if not (requested.context or bucket_key):
+        return None
     return KmsOptions(context=requested.context, bucket_key=bucket_key)
 
 

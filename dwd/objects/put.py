@@ -9,19 +9,17 @@ from dwd.base.ids import stamp_ms
 from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import classes, commands, versions
+from dwd.meta.core.shard import commands
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.at_rest import Protection, choose_protection
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
-from dwd.objects.checksum_support import checksum_if_supported
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import with_validation
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
-from dwd.objects.core.headers import encode_without_writer, needs_extended_format
+from dwd.objects.core.headers import encode_without_writer
 from dwd.objects.core.names import NEW_KEY, version_name
-from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption
 from dwd.objects.idempotency import await_original_receipt, build_dedup_token
 from dwd.objects.new_objects import authorize_new_object
@@ -53,7 +51,7 @@ async def put(
     row, headers = await _authorize_put(context, caller, bucket, key, headers, acl, encryption, deadline=deadline)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     body = await with_validation(context, row, key, headers, body, deadline=deadline)
-    encoded = encode_stored_headers(context, headers)
+    encoded = encode_without_writer(headers)
     protection = choose_protection(context.keys, row, key, encryption, headers)
     target = Target(row, key, headers.storage_class)
     upload = Upload(context, target, protection.packer, batcher=context.batcher, short_blocks=True, deadline=deadline)
@@ -61,7 +59,7 @@ async def put(
     if majority is not None and upload.deadline - deadline > RENEW_MAJORITY_SECONDS:
         majority = await _restart_quorum_write(context, caller, target, upload)
     deadline = upload.deadline
-    checksum, (inline, sealing) = checksum_if_supported(context, body.checksum()), protection.seal(stored.inline)
+    checksum, (inline, sealing) = body.checksum(), protection.seal(stored.inline)
 
     def build_command(row: BucketRow) -> commands.PutObject:
         return commands.PutObject(
@@ -72,7 +70,7 @@ async def put(
             bucket_epoch=protection.require_current(row).epoch,
             size=stored.size,
             etag=stored.etag,
-            headers=add_writer(encoded, identify_writer(context.meta, caller)),
+            headers=add_writer(encoded, identify_writer(caller)),
             checksum=checksum_text(checksum),
             inline=inline,
             blocks=tuple(stored.blocks),
@@ -138,13 +136,6 @@ async def _authorize_put(
         context.gate.require_open()
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     return access.row, await authorize_new_object(context, access, key, headers, acl, encryption, deadline=deadline)
-
-
-def encode_stored_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:
-    """Encodes the headers without a writer. Raises Unavailable if some node may be too old to understand them."""
-    if needs_extended_format(headers, initiator):
-        require_control_version(context, classes.VERSION if headers.storage_class else versions.VERSION)
-    return encode_without_writer(headers, initiator=initiator)
 
 
 def shard_precondition(precondition: Precondition) -> commands.Precondition:

@@ -3,7 +3,7 @@
 For RETURN_MS after such a change, no tombstone of the bucket is collected. The returning region therefore still learns
 of every deletion. Only the region that made the change knows its time for certain, so other regions ask it.
 
-Release 1.3 records nothing. The removed region therefore makes its own record, once it has compared all its copies.
+The removed region also makes its own record, once it has compared all its copies.
 """
 
 from __future__ import annotations

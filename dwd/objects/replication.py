@@ -78,7 +78,7 @@ async def set_destinations(
         bucket,
         REPLICATION,
         encode_replication(after),
-        writer=identify_writer(context.meta, caller),
+        writer=identify_writer(caller),
         deadline=deadline,
     )
 

@@ -7,19 +7,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.errors import Conflict, Unavailable
-from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
+from dwd.base.errors import Unavailable
+from dwd.base.ids import BlockId, GroupId
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.blocks.placement.policies import class_remote_tier
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import Moved, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.resharding.commands import (
-    RESTORE_BLOCKS_VERSION,
     ForeignName,
     ListForeignBlocks,
     RestoreBlocks,
@@ -28,7 +26,7 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.consistency import require_region_can_serve, sync_strong_key
-from dwd.objects.context import Context, propose, upgrade_pending_error
+from dwd.objects.context import Context, propose
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
@@ -68,8 +66,6 @@ async def _restore_foreign_blocks(context: Context, row: ObjectRow) -> None:
     Each page has its own deadline, because the work grows with the object's size.
     """
     meta = context.meta
-    if meta.version(CONTROL_GROUP) < RESTORE_BLOCKS_VERSION:
-        return
     query = ListForeignBlocks(bucket=row.bucket, key=row.key, version=row.version, modified=row.modified)
     while True:
         deadline = context.clock.monotonic() + CALL_SECONDS
@@ -85,12 +81,7 @@ async def _send_to_owners(meta: MetaClient, blocks: Sequence[ForeignName], deadl
     for block in blocks:
         by_owner[meta.view.group_of(block.bucket, block.key)].append(block.name)
     for owner, names in by_owner.items():
-        try:
-            await meta.shard(owner, RestoreBlocks(names=tuple(names)), deadline=deadline)
-        except Conflict as error:
-            if error.code == TOO_EARLY:  # finalizing raises the control group's version before the shards'
-                raise upgrade_pending_error() from error
-            raise
+        await meta.shard(owner, RestoreBlocks(names=tuple(names)), deadline=deadline)
 
 
 def build_restore_command(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:

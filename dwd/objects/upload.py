@@ -27,11 +27,9 @@ from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NoSpace, OutcomeUnknown
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import OBJECT_BYTES_MAX
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.bundles import schema as bundles
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import DropStaged, StageBlocks
 from dwd.objects.context import Context, policy_for, propose
@@ -311,13 +309,8 @@ class Upload:
         return written.stored
 
     def _may_share(self, batcher: PutBatcher) -> bool:
-        """Returns whether the body may share a block with other small objects. Every node must support that format."""
-        return (
-            self._single
-            and self.stored.size <= batcher.object_bytes_max
-            and not self._storage_class
-            and self._context.meta.version(CONTROL_GROUP) >= bundles.VERSION
-        )
+        """Returns whether the body may share a block with other small objects."""
+        return self._single and self.stored.size <= batcher.object_bytes_max and not self._storage_class
 
     async def _write_unshared_block(self, packed: Packed, plain: int) -> StoredBlock:
         owner = Owner(bucket=self._row.name, key=self._key)

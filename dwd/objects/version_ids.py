@@ -9,11 +9,9 @@ from __future__ import annotations
 import re
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.versions import CURRENT, LATEST, Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.commands import IMPORT_VERSION
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.context import Context
 from dwd.objects.core.names import parse_version
@@ -46,7 +44,7 @@ async def resolve_version(meta: MetaClient, bucket: str, key: str, name: str, *,
     try:
         return parse_version(name)
     except InvalidArgument:
-        if not name.isascii() or len(name) > ID_CHARACTERS_MAX or meta.version(CONTROL_GROUP) < IMPORT_VERSION:
+        if not name.isascii() or len(name) > ID_CHARACTERS_MAX:
             raise
         if row := (await meta.read(HeadObject(bucket=bucket, key=key, imported_as=name), deadline=deadline)).object:
             return row.version

@@ -7,12 +7,11 @@ from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import Lock
 from dwd.base.writers import add_writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
+from dwd.meta.core.shard.commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.middleware.current import has_current_request, record_audit_change
@@ -136,7 +135,7 @@ async def delete_version(
             version=name,
             bypass=bypass,
             expected_stamp=expected_stamp,
-            marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
+            marker_headers=add_writer(b"", identify_writer(caller)),
         )
 
     receipt = await propose(context, access.row, build_command, deadline=deadline)
@@ -255,7 +254,7 @@ async def lock_version(
 async def _commit_lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
     """Commits the lock and returns the version's internal id. Records the old and new lock in the audit log."""
     query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
-    compares = has_current_request() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
+    compares = has_current_request()
 
     def build_command(current: BucketRow) -> LockVersion:
         return replace(command, bucket_epoch=current.epoch, replaces=before if compares else None)

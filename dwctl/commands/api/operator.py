@@ -16,7 +16,7 @@ from dwctl.output import Output, confirm
 from dwctl.renewal import certificate_request, new_key, renew
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, add_revocation_warning, format_utc, table
-from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed, VersionRefused
+from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, OutcomeUnknown, StorageFailed
 from dwd.base.escaping import quote_for_shell
 from dwd.base.units import DAY_MS, format_time_left
 from dwd.base.user_files import read_keys
@@ -78,11 +78,6 @@ def add(
         except Exception:
             _discard_key(out)
             raise
-        if bucket and not issued.operator.buckets:  # a daemon of an earlier release ignores the field
-            client.change(client.operators.RevokeOperator, client.operators_pb.RevokeOperatorRequest(name=name))
-            _discard_key(out)
-            message = f"the node does not support bucket scopes, so the new operator {name} was revoked"
-            raise VersionRefused("operator.scope", message, hint="upgrade every node first")
     _write_context(out, issued)
     operator = issued.operator
     sink.print_result(

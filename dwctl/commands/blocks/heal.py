@@ -10,7 +10,7 @@ from dwctl.commands.blocks import heal_damaged
 from dwctl.credentials import now_unix_ms
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
-from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document, fill_zeros
+from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.views import heal_page
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
@@ -64,13 +64,7 @@ def status(
 
 
 def fetch_heal_status(client: Client) -> heal_pb2.HealStatusReply:
-    reply = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
-    if not reply.by_shard:
-        fill_zeros(reply)
-    for node in reply.nodes:
-        if node.state == "up":
-            fill_zeros(node)
-    return reply
+    return client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
 
 
 def _print_status(sink: Output, reply: heal_pb2.HealStatusReply) -> None:

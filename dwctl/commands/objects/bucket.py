@@ -111,7 +111,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     redundancy = fetch_redundancy(client, name)
     goal = bucket_survive.fetch_goal(client, name) if bucket.survival_goal else None
     limit = fetch_bucket_quota(client, name)
-    global_limit = fetch_bucket_quota(client, name, all_regions=True) if limit and limit.also_over_all_regions else None
+    global_limit = fetch_bucket_quota(client, name, all_regions=True) if limit.also_over_all_regions else None
     lines = [
         f"bucket {bucket.name}, owned by {bucket.owner}, created {format_utc(bucket.created_unix_ms)}",
         f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",
@@ -119,16 +119,15 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
         *_describe_quota("quota across all regions", global_limit),
         *_describe_storage(bucket),
         *explanation_lines(explanation),
-        *(redundancy_lines(redundancy) if redundancy is not None else ()),
+        *redundancy_lines(redundancy),
         *([f"goal      {goal.goal}, {bucket_survive.describe_goal(goal)}"] if goal else ()),
     ]
-    holding = None if redundancy is None else redundancy_document(redundancy)
     document = {
         **as_document(bucket),
         "explanation": as_document(explanation),
-        "holding": holding,
+        "holding": redundancy_document(redundancy),
         "survival": None if goal is None else as_document(goal),
-        "quota": None if limit is None else as_document(limit),
+        "quota": as_document(limit),
         "quota_all_regions": None if global_limit is None else as_document(global_limit),
     }
     sink.print_result(document, "\n".join(lines))

@@ -11,7 +11,7 @@ from dwctl.kept_options import warn_of_kept_options
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys, read_secret
 from dwd.base.validation.second_factors import list_factor_warnings
 
@@ -93,10 +93,6 @@ def sign_on(
         with convert_file_errors(secret_file):
             request.client_secret = read_secret(secret_file)
     reply = client.change(client.iam.SetSignOn, request)
-    if request.second_factors and not reply.sign_on.second_factors:
-        client.change(client.iam.SetSignOn, client.iam_pb.SignOn(name=name))
-        message = f"this node is too old to require a second factor, so single sign-on through {name} is now off"
-        raise Conflict("meta.version_needed", message, hint="upgrade the cluster, or omit --second-factor")
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
     sink.print_result(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
     warn_of_kept_options({"--scope=": client_id and role and not scope and request.scopes})

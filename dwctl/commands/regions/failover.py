@@ -17,7 +17,6 @@ from dwctl.jobs import ForcibleJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.errors import VersionRefused
 from dwd.base.exits import Exit
 from dwd.base.units import counted, format_duration
 
@@ -145,9 +144,6 @@ def auto(
     if after_seconds is not None or max_lag_seconds is not None:
         request = pb.AutoFailover(after_seconds=setting.after_seconds, max_lag_seconds=max_lag_seconds)
         setting = client.change(client.failovers.SetAutoFailover, request)
-    if max_lag_seconds and not setting.max_lag_seconds:
-        message = "the node runs a release before 1.4, and has set automatic failover without the limit on lag"
-        raise VersionRefused("failover.lag_limit_unsupported", message, hint="upgrade every region, then try again")
     state = f"on, after {format_duration(setting.after_seconds)} without a response" if setting.after_seconds else "off"
     if setting.max_lag_seconds:
         state += f", with a limit of {format_duration(setting.max_lag_seconds)} on lag"

@@ -7,12 +7,9 @@ from collections.abc import Iterator
 from dwd.api.admin import users
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import SYSTEM_BUCKETS
-from dwd.base import gates
-from dwd.base.errors import InvalidArgument, NotFound, VersionRefused
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.formats.bucket_owners import OWNERS, encode_owners, list_former_owners
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.notifications import KIND as NOTIFICATION
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.view import ControlView
@@ -27,7 +24,7 @@ from dwd.runtime.turns import run_in_steps
 async def change_owner(context: AdminContext, bucket: str, owner: str) -> str:
     """Gives the bucket to a user, and returns its previous owner. It is safe to repeat after a failure.
 
-    Raises NotFound, InvalidArgument, Conflict on a concurrent change, and the errors of `require_owner_changes`.
+    Raises NotFound, InvalidArgument, or Conflict on a concurrent change.
     """
     meta = context.meta
     await users.read_user(context, owner)
@@ -39,7 +36,6 @@ async def change_owner(context: AdminContext, bucket: str, owner: str) -> str:
         return owner
     if any(is_system(meta.view, bucket) for is_system in await SYSTEM_BUCKETS.load_active(context)):
         raise InvalidArgument("bucket.managed", f"the cluster manages bucket {bucket}", hint="name another bucket")
-    await require_owner_changes(context)
     changes = {ACL: await _transfer_acl(row, documents[ACL], owner)} if ACL in documents else {}
     changes[OWNERS] = encode_owners({*list_former_owners(documents), row.owner}, owner)
     for kind, document in changes.items():
@@ -49,20 +45,6 @@ async def change_owner(context: AdminContext, bucket: str, owner: str) -> str:
     record_audit_change("owner", row.owner, owner)
     await meta.refresh_view(deadline=context.deadline())
     return row.owner
-
-
-async def require_owner_changes(context: AdminContext) -> None:
-    """Checks that no node or region would keep the former owner. Raises Conflict, VersionRefused or Unavailable."""
-    meta, needed = context.meta, gates.BUCKET_OWNERS
-    if meta.version(CONTROL_GROUP) < needed:
-        raise version_needed_error("changing a bucket's owner", needed)
-    if federation := meta.view.federation():
-        from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
-
-        links = context.regions.links
-        if older := await list_older_regions(meta, links, federation, needed, deadline=context.deadline()):
-            message = f"changing a bucket's owner needs release 1.5, but it is not finalized in {', '.join(older)}"
-            raise VersionRefused("iam.unsupported", message, hint="upgrade there, and run `dwctl upgrade finalize`")
 
 
 def list_consequences(view: ControlView, bucket: str, former: str, owner: str) -> Iterator[str]:

@@ -19,7 +19,6 @@ import structlog
 
 from dwd.api.admin import scopes
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.version_wait import propose
 from dwd.api.plugins.access import role_name
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DwError, OutcomeUnknown
@@ -138,7 +137,7 @@ class EmergencyOperators:
                 added_by=entry.added_by,
                 replace=True,
             )
-            await propose(context, command, deadline=context.deadline())
+            await context.meta.control(command, deadline=context.deadline())
             if old is not None and (old.key != entry.key or entry.role is Role.ADMIN):
                 await scopes.remove_scope(context, old.name, old.key)
         await context.meta.refresh_view(deadline=context.deadline())  # this node must admit it without the entry

@@ -7,17 +7,14 @@ from dataclasses import replace
 
 from dwd.api.admin import name_reuse
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import InvalidArgument, VersionRefused
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUser
-from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION, compute_digest
+from dwd.meta.core.control.iam.details import compute_digest
 from dwd.meta.core.control.iam.entities import (
     CREATED,
     DISABLED,
-    VERSION,
     YES,
     Attributes,
     Entity,
@@ -28,7 +25,6 @@ from dwd.meta.core.control.iam.entities import (
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_new_policy
-from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import ROLE
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_policy_to_store
@@ -49,31 +45,6 @@ _NAME = register_field(
 )
 
 
-def require_iam_support(context: AdminContext) -> None:
-    """Raises Conflict meta.version_needed unless the cluster has activated a metadata version that supports IAM."""
-    if context.meta.version(CONTROL_GROUP) < VERSION:
-        raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
-
-
-async def require_details_support(context: AdminContext, what: str = "") -> None:
-    """Checks that every region enforces AFFECT_ACCESS. Raises Conflict, VersionRefused or Unavailable.
-
-    Once details are in use, no region can roll back and no older one can join. The others are then not asked again.
-    """
-    meta = context.meta
-    if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
-        raise version_needed_error(what or "the IAM API, with its inline policies, tags and paths,", DETAILS_VERSION)
-    await meta.refresh_view(deadline=context.deadline())
-    if (federation := meta.view.federation()) and not meta.view.list_iam_holders(*AFFECT_ACCESS):
-        from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
-
-        links = context.regions.links
-        if older := await list_older_regions(meta, links, federation, DETAILS_VERSION, deadline=context.deadline()):
-            message = f"{what or 'the IAM API'} needs release 1.4 in every region"
-            message += f", but it is not finalized in {', '.join(older)}"
-            raise VersionRefused("iam.unsupported", message, hint="upgrade there, and run `dwctl upgrade finalize`")
-
-
 def build_checked_edit(
     kind: Entity, name: str, changes: Attributes, read: Attributes, verb: Verb = Verb.UPDATE
 ) -> IamEdit:
@@ -85,7 +56,6 @@ async def commit_iam_edits(
     context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None, user: CreateUser | None = None
 ) -> None:
     """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
-    require_iam_support(context)
     for edit in edits:
         require_ordinary(edit.kind, edit.name)
     for role in [edit for edit in edits if edit.kind is Entity.ROLE]:
@@ -125,7 +95,7 @@ async def put_entity(context: AdminContext, kind: Entity, name: str, attributes:
 
 def encode_group_state(context: AdminContext, *, enabled: bool) -> dict[str, str]:
     """Returns the attributes that enable or disable a group. Raises InvalidArgument."""
-    if not (enabled or stands_in_for_minio(context.meta.view)):  # others can have regions on 1.4, which would ignore it
+    if not (enabled or stands_in_for_minio(context.meta.view)):
         message = "only a store that stands in for MinIO can disable a group"
         raise InvalidArgument("iam.invalid", message, hint="detach its policies instead")
     return {DISABLED: "" if enabled else YES}
@@ -143,8 +113,7 @@ def build_link_edits(kind: Entity, names: Iterable[str], attribute: str, *, pres
 async def validate_policy(document: str, context: AdminContext | None = None) -> str:
     """Validates a policy and returns it without surrounding whitespace. Raises InvalidArgument access.malformed_policy.
 
-    If `context` is given, it also checks that every node's release can parse the policy. It raises Conflict
-    meta.version_needed if the policy needs a version that the cluster has not activated.
+    If `context` is given, the policy is read with the meaning that it has in that store.
     """
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
@@ -152,7 +121,5 @@ async def validate_policy(document: str, context: AdminContext | None = None) ->
     if context is None:
         await run_in_steps(read_new_policy(data, None))
         return text
-    policy = await read_policy_to_store(context.meta, data, None)
-    if policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
-        raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
+    await read_policy_to_store(context.meta, data, None)
     return text

@@ -95,8 +95,7 @@ def keep_wording(document: str, old: str) -> str:
 
 
 async def set_details(context: AdminContext, kind: Entity, name: str, wanted: Details) -> None:
-    """Replaces an entity's details. Raises InvalidArgument, NotFound, or the errors of `require_details_support`."""
-    await iam.require_details_support(context)
+    """Replaces an entity's details. Raises InvalidArgument or NotFound."""
     attributes = context.meta.view.iam_attributes(kind, name)
     changes = await plan_details(kind, wanted, attributes, context)
     await iam.commit_iam_edits(context, iam.build_checked_edit(kind, name, changes, attributes))

@@ -18,7 +18,6 @@ import structlog
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.records import retry_on_conflict
 from dwd.meta.replicated.records import RecordKind, ReplicatedRecords
@@ -61,7 +60,7 @@ async def prepare_deletion(context: AdminContext, name: str) -> None:
     await context.meta.refresh_view(deadline=context.deadline())
     if is_unused(context.meta.view, name):
         return
-    if not name.startswith(ROLE) and context.meta.version(CONTROL_GROUP) >= DELETED_USERS.since:
+    if not name.startswith(ROLE):
         page, digest = _hash_name(name)
         records = ReplicatedRecords(DELETED_USERS, meta=context.meta, clock=context.clock)
         await records.update(page, lambda old: _merge_pages(old or _Page(), _Page(digests=(digest,))))
@@ -73,8 +72,6 @@ async def prepare_creation(context: AdminContext, name: str) -> dict[str, str]:
     meta = context.meta
     await meta.refresh_view(deadline=context.deadline())
     had_grants = await _clear_buckets(context, name, is_new=True)
-    if meta.version(CONTROL_GROUP) < DELETED_USERS.since:
-        return {}
     was_used = had_grants or was_deleted(meta.view, name)
     return {GENERATION: str(context.clock.unix_ms())} if was_used else {}
 

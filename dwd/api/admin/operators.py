@@ -15,7 +15,6 @@ from dwd.api.admin import scopes
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.emergency_operators import EmergencyOperator, EmergencyOperators
 from dwd.api.admin.joins import open_cluster_authority
-from dwd.api.admin.version_wait import propose
 from dwd.api.plugins.access import role_name
 from dwd.base.errors import (
     Conflict,
@@ -89,7 +88,7 @@ async def add_operator(
         scopes.require_unchanged(context.meta.view, old, buckets)
     elif old is None or old.key != signed.peer.key:
         await scopes.store_scope(context, name, signed.peer.key, role, buckets)
-    await propose(context, _build_add_command(signed, role, added_by, replace=expired), deadline=context.deadline())
+    await context.meta.control(_build_add_command(signed, role, added_by, replace=expired), deadline=context.deadline())
     if old is not None and old.key != signed.peer.key:
         await scopes.remove_scope(context, name, old.key)
     _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
@@ -107,14 +106,14 @@ async def renew_operator(context: AdminContext, peer: Peer, request: bytes) -> I
             hint="to use a new key, add the operator again",
         )
     command = RenewOperator(name=peer.name, key=peer.key, expires_unix_ms=signed.peer.expires_unix_ms)
-    await propose(context, command, deadline=context.deadline())
+    await context.meta.control(command, deadline=context.deadline())
     _log.info("operator renewed", operator=peer.name, role=role_name(role))
     return await _build_result(context, signed)
 
 
 async def revoke_operator(context: AdminContext, name: str, *, by: str) -> OperatorRow:
     """Revokes the operator's certificates. Raises NotFound, or SafetyRefused for the last admin."""
-    await propose(context, RevokeOperator(name=name), deadline=context.deadline())
+    await context.meta.control(RevokeOperator(name=name), deadline=context.deadline())
     _log.warning("operator revoked", operator=name, by=by)
     return await find_operator(context, name)
 
@@ -154,7 +153,7 @@ async def issue_operator(
         scope = scopes.scope_of(context.meta.view, name, old.key) if old is not None and role is not Role.ADMIN else ()
         if old is None or old.key != signed.peer.key:
             await scopes.store_scope(context, name, signed.peer.key, role, scope)
-        await propose(context, _build_add_command(signed, role, added_by, replace=True), deadline=deadline)
+        await context.meta.control(_build_add_command(signed, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
         if old is None or old.key not in {b"", signed.peer.key} or (old.standing, old.role) != (Standing.ENABLED, role):
             if emergency is None:

@@ -14,13 +14,9 @@ import structlog
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import forget_tiers, require_unused_tiers
-from dwd.api.admin.version_wait import propose
-from dwd.base import gates
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
-from dwd.base.notifications import MINIO_WEBHOOK, MINIO_WEBHOOK_VERSION, UNNAMED_WEBHOOK, WEBHOOK_KEYS
-from dwd.meta.core.command_versions import version_needed_error
+from dwd.base.notifications import MINIO_WEBHOOK, WEBHOOK_KEYS
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.rows import KeySource, RemoteRow
@@ -76,13 +72,11 @@ def source_name(source: KeySource) -> str:
 
 
 async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> RemoteRow:
-    """Creates or updates a remote. Raises InvalidArgument, Busy or Conflict meta.version_needed.
+    """Creates or updates a remote. Raises InvalidArgument or Busy.
 
     Raises Conflict meta.remote_in_use if the endpoint would change while the old server still stores blocks.
     """
     check_remote(spec)
-    if spec.access_key == MINIO_WEBHOOK and context.meta.version(CONTROL_GROUP) < MINIO_WEBHOOK_VERSION:
-        raise version_needed_error("MinIO's event format", MINIO_WEBHOOK_VERSION)
     spec = replace(spec, endpoint=normalize_address(spec.endpoint, spec.access_key) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
     if existing is not None and not spec.endpoint:
@@ -90,12 +84,7 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     elif existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
         _ = await require_unused_tiers(context, spec.name)
-    origin, path = _split_address(spec.endpoint and normalize_address(spec.endpoint, spec.access_key))
-    has_new_token = spec.access_key == MINIO_WEBHOOK and not _KEY.fullmatch(spec.secret_key)
-    if (path or has_new_token or spec.name == UNNAMED_WEBHOOK) and context.meta.version(
-        CONTROL_GROUP
-    ) < gates.WEBHOOK_ADDRESSES:
-        raise version_needed_error("a webhook with such an address, token or name", gates.WEBHOOK_ADDRESSES)
+    origin, _ = _split_address(spec.endpoint and normalize_address(spec.endpoint, spec.access_key))
     sealed = b""
     if spec.source is KeySource.STORED:
         ring = context.keyring()
@@ -112,7 +101,7 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
         sealed_keys=sealed,
         changed_by=by,
     )
-    await propose(context, command, deadline=context.deadline())
+    await context.meta.control(command, deadline=context.deadline())
     _log.info("remote set", remote=spec.name, endpoint=origin or "AWS", by=by)
     stored = await find_remote(context, spec.name)
     if existing is None or existing.endpoint != stored.endpoint:
@@ -176,7 +165,7 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     """Removes an unused remote and its settings. Raises NotFound, Conflict meta.remote_in_use or Busy."""
     await require_unused_by_features(context, name)
     remote_tiers = await require_unused_tiers(context, name)
-    await propose(context, RemoveRemote(name=name), deadline=context.deadline())
+    await context.meta.control(RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, remote_tiers)
     await forget_route(context.meta, name, deadline=context.deadline())
     for setting in feature_settings(context.meta.view.topology(), name):

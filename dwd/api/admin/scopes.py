@@ -13,11 +13,8 @@ import re
 from collections.abc import Sequence
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.version_wait import await_version
-from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import OperatorRow, Role
@@ -27,8 +24,6 @@ from dwd.net.middleware.request import Effect, Request
 from dwd.net.pki.peers import Peer, PeerKind
 
 KIND = "operator.scope"
-VERSION = gates.SCOPES
-"""Every node enforces scopes once the control Raft group has reached this command version."""
 BUCKETS_MAX = 64
 _PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}\*?")
 _WITHOUT_BUCKET = frozenset(
@@ -117,7 +112,7 @@ def require_unchanged(view: ControlView, operator: OperatorRow, buckets: Sequenc
 async def store_scope(context: AdminContext, name: str, key: bytes, role: Role, buckets: Sequence[str]) -> None:
     """Stores the scope for a new operator key. Without buckets, it removes any scope left by a failed attempt.
 
-    Raises InvalidArgument, and Conflict while some node runs a release that does not enforce scopes.
+    Raises InvalidArgument.
     """
     if not buckets:
         await remove_scope(context, name, key)
@@ -128,10 +123,6 @@ async def store_scope(context: AdminContext, name: str, key: bytes, role: Role, 
     if len(buckets) > BUCKETS_MAX or not all(map(_PATTERN.fullmatch, buckets)):
         message = f"a scope must be a list of at most {BUCKETS_MAX} valid bucket names"
         raise InvalidArgument("operator.scope", message, hint="use names such as photos or 'team-*'")
-    await await_version(context, VERSION)
-    if context.meta.version(CONTROL_GROUP) < VERSION:
-        message = "some nodes run an older release that does not enforce scopes"
-        raise Conflict("meta.version_needed", message, hint="upgrade every node first")
     await _open_records(context).put(f"{name}/{key.hex()}", Scope(buckets=tuple(dict.fromkeys(buckets))))
 
 

@@ -16,13 +16,9 @@ import structlog
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_token
-from dwd.api.admin.version_wait import propose
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
@@ -35,8 +31,6 @@ from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
 
 SECRET_CHARACTERS_MAX = 4_096
-SECRET_VERSION = gates.SIGN_ON_SECRET
-SECOND_FACTOR_VERSION = gates.SIGN_ON_SECOND_FACTOR
 _SECOND_FACTOR = re.compile(r"acr=[^\s*]+|amr=[^\s*+,]+(\+[^\s*+,]+)*")
 _PASSWORD_ONLY = frozenset({"amr=pwd", "acr=0"})
 SIGNED_IN_SECONDS = 8 * 3_600
@@ -118,12 +112,8 @@ class SingleSignOn:
         Changing any setting other than the secret signs out the provider's users.
         """
         check_sign_on(client_id, rules, scopes, second_factors)
-        if second_factors and self._context.meta.version(CONTROL_GROUP) < SECOND_FACTOR_VERSION:
-            raise version_needed_error("requiring a second factor", SECOND_FACTOR_VERSION)
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
-        if client_secret and self._context.meta.version(CONTROL_GROUP) < SECRET_VERSION:
-            raise version_needed_error("single sign-on with a client secret", SECRET_VERSION)
         attributes = await iam.read_entity(self._context, Entity.PROVIDER, name)
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
@@ -179,7 +169,7 @@ class SingleSignOn:
             expires_unix_ms=context.clock.unix_ms() + SIGNED_IN_SECONDS * 1_000,
             created_by=person,
         )
-        await propose(context, command, deadline=context.deadline())
+        await context.meta.control(command, deadline=context.deadline())
         await context.meta.refresh_view(deadline=context.deadline())
         if not is_current() or (token := context.meta.view.api_token(issued.id)) is None:
             _ = await revoke_token(context, issued.id, by=person)

@@ -12,10 +12,9 @@ from dwd.api.admin import profiles
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.reservations import require_unreserved, reserve_tier
 from dwd.api.admin.settings.changes import change, parse_edit
-from dwd.api.admin.version_wait import await_version
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.policy import Policy
 from dwd.base.units import counted
 from dwd.blocks.placement.core.choice import Choice, choose_profile
@@ -25,7 +24,6 @@ from dwd.blocks.placement.policies import class_policy, class_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetTopology
-from dwd.meta.core.shard.classes import DEPOTS_VERSION
 from dwd.meta.core.shard.commands import GetSchemeUse
 
 ASK_SECONDS = 5.0
@@ -73,18 +71,11 @@ async def set_storage_class(context: AdminContext, name: str, profile: str, *, b
 async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
     """Assigns a remote tier to a storage class, after a test write, read and delete on that tier.
 
-    Raises InvalidArgument, NotFound for an unknown remote, Conflict if a node's release is too old or the location
-    overlaps other data, or the test's error.
+    Raises InvalidArgument, NotFound for an unknown remote, Conflict if the location overlaps other data, or the test's
+    error.
     """
     _require_configurable(name)
     remote_tier = parse_remote_tier(text)
-    await await_version(context, DEPOTS_VERSION)
-    if context.meta.version(CONTROL_GROUP) < DEPOTS_VERSION:
-        raise Conflict(
-            "meta.version_needed",
-            "some nodes run an older release that cannot read blocks from a remote tier",
-            hint="check the versions with `dwctl node list`, and set the class after all nodes are upgraded",
-        )
     await require_unreserved(context, reserve_tier(context, remote_tier), str(remote_tier))
     await context.depots.check(remote_tier, deadline=context.deadline())
     await _store_setting(context, remote_tier.scheme, str(remote_tier))

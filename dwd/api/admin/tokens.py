@@ -6,7 +6,6 @@ import structlog
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.users import find_first_admin
-from dwd.api.admin.version_wait import propose
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
@@ -74,7 +73,7 @@ async def create_token(
         expires_unix_ms=context.clock.unix_ms() + (days or DAYS_DEFAULT) * DAY_MS,
         created_by=created_by,
     )
-    await propose(context, command, deadline=context.deadline())
+    await context.meta.control(command, deadline=context.deadline())
     _log.warning("token created", id=issued.id, role=role, user=user, by=created_by)
     return await find_token(context, issued.id), issued.word
 
@@ -103,7 +102,7 @@ async def list_tokens(context: AdminContext) -> list[ApiTokenRow]:
 
 async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiTokenRow:
     """Revokes a token. Every node rejects it within seconds. Raises NotFound."""
-    await propose(context, RevokeApiToken(token=token), deadline=context.deadline())
+    await context.meta.control(RevokeApiToken(token=token), deadline=context.deadline())
     _log.warning("token revoked", id=token, by=by)
     return await find_token(context, token)
 

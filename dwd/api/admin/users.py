@@ -10,16 +10,12 @@ from dwd.api.admin import iam, name_reuse
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.deleted_keys import DeletedKeys, is_revoked, require_ordinary_key
 from dwd.api.admin.points import KEY_IMPORTS
-from dwd.base import gates
-from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
-    KEY_OPTIONS_VERSION,
     CreateAccessKey,
     CreateUser,
     DeleteAccessKey,
@@ -34,7 +30,6 @@ from dwd.meta.core.control.iam.entities import (
     GENERATION,
     INTERNAL_USERS,
     MINIO_USER,
-    MINIO_USER_VERSION,
     NO_NEW_BUCKETS,
     YES,
     Entity,
@@ -81,8 +76,6 @@ _KEY_ID = register_field(
     )
 )
 SECRET_CHARACTERS_MIN, SECRET_CHARACTERS_MAX = 8, 128
-KEY_REUSE_VERSION = gates.KEY_REUSE
-"""From this active version on, all other regions are recent enough to let the later of two keys with one ID win."""
 
 
 @frozen
@@ -95,7 +88,7 @@ async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_b
     """Creates an S3 user. Raises InvalidArgument or AlreadyExists."""
     USER_NAME.check(name)
     if no_new_buckets:
-        require_restrictable_user(context, admin=admin)
+        require_restrictable_user(admin=admin)
     command = CreateUser(name=name, admin=admin)
     if attributes := await name_reuse.prepare_creation(context, name):
         await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), user=command)
@@ -115,12 +108,8 @@ async def set_user(
 ) -> UserView:
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     require_ordinary(Entity.USER, name)
-    if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
-        raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
-    if iam_api:
-        await iam.require_details_support(context)
     if no_new_buckets is not None:
-        require_restrictable_user(context, admin=no_new_buckets and (await read_user(context, name)).user.admin)
+        require_restrictable_user(admin=no_new_buckets and (await read_user(context, name)).user.admin)
         await iam.commit_iam_edits(
             context, build_edit(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""})
         )
@@ -163,13 +152,8 @@ async def resolve_explicit_name(context: AdminContext, name: str) -> str:
     return user
 
 
-def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
-    """Checks that a user can be barred from creating buckets.
-
-    Raises Conflict if the cluster has not activated a metadata version that supports IAM. Raises InvalidArgument if the
-    user is an administrator.
-    """
-    iam.require_iam_support(context)
+def require_restrictable_user(*, admin: bool) -> None:
+    """Raises InvalidArgument for an administrator, who cannot be barred from creating buckets."""
     if admin:
         hint = "attach a policy that denies s3:CreateBucket instead"
         raise InvalidArgument("user.admin", "an administrator may create buckets", hint=hint)
@@ -251,15 +235,10 @@ async def create_access_key(
 
     `parent` refers to the key that the new one ends with. See `dwd.objects.iam.child_keys`.
     """
-    if parent:
-        await iam.require_details_support(context, "creating a key from another key")
     if user in INTERNAL_USERS:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
-    if (disabled or replace) and context.meta.version(CONTROL_GROUP) < KEY_OPTIONS_VERSION:
-        raise version_needed_error("replacing a key or creating it disabled", KEY_OPTIONS_VERSION)
     if given is not None:
         check_imported_key(given)
-        await require_unused_key_id(context, given.id)
         for forget in await KEY_IMPORTS.load_active(context):
             await forget(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
@@ -305,20 +284,6 @@ def check_imported_key(key: AccessKey) -> None:
         raise InvalidArgument("key.bad_secret", message, hint="pass both an id and a secret, or neither")
 
 
-async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
-    """Raises AlreadyExists if a key with this ID was ever replicated, unless regions can use an ID again.
-
-    A region on an old release may have missed the deletion of the old key. It would then keep the old secret and
-    replicate it.
-    """
-    if context.meta.version(CONTROL_GROUP) >= KEY_REUSE_VERSION:
-        return
-    await context.meta.refresh_view(deadline=context.deadline())
-    if context.meta.view.was_access_key_replicated(access_key):
-        message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
-        raise AlreadyExists("key.id_used", message, hint="choose another id, or finalize the upgrade to 1.4")
-
-
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
     """Enables or disables a key, and returns its record. If `enabled` is None, it changes nothing. Raises NotFound."""
     require_ordinary_key(access_key)
@@ -335,13 +300,11 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
 async def matches_key_secret(context: AdminContext, access_key: str, secret: str) -> bool:
     """Returns whether `secret` is the key's secret.
 
-    Raises NotFound, with the field `revoked` if a key with this id and secret was deleted. Raises AlreadyExists
-    for a deleted key whose id cannot be reused.
+    Raises NotFound, with the field `revoked` if a key with this id and secret was deleted.
     """
     try:
         row = await set_access_key(context, access_key, enabled=None)
     except NotFound as error:
-        await require_unused_key_id(context, access_key)
         await context.meta.refresh_view(deadline=context.deadline())
         if is_revoked(context.meta.view, context.keyring(), access_key, secret):
             error.fields["revoked"] = True

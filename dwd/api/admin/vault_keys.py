@@ -9,10 +9,8 @@ from yarl import URL
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
 from dwd.base.units import DAY_SECONDS, KIB, format_time_left
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateNamedKey, RewrapBoxes
 from dwd.meta.core.control.rows import BoxChange, BoxKind, NamedKeyRow
 from dwd.net.http.egress import is_secure
@@ -30,10 +28,6 @@ _WORD = re.compile(r"[!-~]{1,4096}")
 
 async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit, cache_seconds: int) -> None:
     """Creates a named key that Vault wraps, or rewraps an existing key. Raises InvalidArgument or Conflict."""
-    if context.meta.version(CONTROL_GROUP) < vault.VERSION:
-        raise version_needed_error("keeping keys in Vault", vault.VERSION)
-    if transit.auth_mount != vault.AUTH_MOUNT and context.meta.version(CONTROL_GROUP) < vault.AUTH_MOUNT_VERSION:
-        raise version_needed_error("another mount of AppRole", vault.AUTH_MOUNT_VERSION)
     check_transit(transit, cache_seconds := cache_seconds or CACHE_SECONDS_DEFAULT)
     await context.meta.refresh_view(deadline=context.deadline())
     row = context.meta.view.named_key(name)

@@ -19,10 +19,7 @@ from dwd.api.iam.parameters import Parameters
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.sts.dispatch import render_iam_document
 from dwd.base.errors import Busy, Conflict, InvalidArgument
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.redaction import REDACTED, redact_text
-from dwd.meta.core.command_versions import version_needed_error
-from dwd.meta.core.control.iam.details import DETAILS_VERSION
 from dwd.net.middleware.request import Effect, Request
 from dwd.objects.authentication import Credential
 from dwd.objects.s3protocol.xml_write import element
@@ -60,12 +57,10 @@ class IamApi:
         return Reply(headers=headers, body=render_iam_document(f"{action}Response", content))
 
     async def authorize(self, credential: Credential) -> None:
-        """Brings the local replica up to date, and checks the grant. Raises PermissionDenied or Conflict."""
+        """Brings the local replica up to date, and checks the grant. Raises PermissionDenied."""
         meta = self._context.meta
         await meta.refresh_view(deadline=self._context.deadline())
         require_grant(meta.view, credential)
-        if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
-            raise version_needed_error("the IAM API", DETAILS_VERSION)
 
     async def run_change(self, run: Callable[[C], Awaitable[R]], call: C) -> R:
         """Runs an action, and starts it again whenever another node has changed its entity meanwhile."""

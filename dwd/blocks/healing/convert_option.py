@@ -7,13 +7,11 @@ blocks therefore turns the setting off.
 
 from __future__ import annotations
 
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.jobs.kinds import RunningJob
 
 
@@ -26,23 +24,20 @@ def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: boo
     return ()
 
 
-async def disable_auto_convert(meta: MetaClient, job: RunningJob) -> None:
-    await _write_setting(meta, job, "off")
+async def disable_auto_convert(job: RunningJob) -> None:
+    await _write_setting(job, "off")
 
 
 async def reset_auto_convert(meta: MetaClient, job: RunningJob) -> None:
     """Returns the bucket's auto-convert setting to the cluster's value, if the bucket has it turned off."""
     if _is_auto_convert_off(meta, job.arguments["bucket"]):
-        await _write_setting(meta, job, "")
+        await _write_setting(job, "")
 
 
 def _is_auto_convert_off(meta: MetaClient, bucket: str) -> bool:
     return meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
 
 
-async def _write_setting(meta: MetaClient, job: RunningJob, value: str) -> None:
+async def _write_setting(job: RunningJob, value: str) -> None:
     edit = SettingEdit(key=AUTO_CONVERT.key(bucket=job.arguments["bucket"]), value=value)
-    for command in build_setting_commands(
-        ChangeSettings(edits=(edit,), by="bucket.profile"), meta.version(CONTROL_GROUP)
-    ):
-        await job.control(command)
+    await job.control(ChangeSettings(edits=(edit,), by="bucket.profile"))

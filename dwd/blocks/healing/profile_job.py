@@ -199,7 +199,7 @@ class ProfileKind:
         row = await self._read_active_bucket(job.arguments["bucket"])
         policy, convert = parse_policy_arguments(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
-            await convert_option.disable_auto_convert(self._meta, job)
+            await convert_option.disable_auto_convert(job)
         await job.control(
             SetBucketPolicy(
                 name=row.name,

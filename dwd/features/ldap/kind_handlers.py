@@ -7,12 +7,11 @@ from dataclasses import replace
 from importlib.util import find_spec
 from typing import Any
 
-from dwd.api.admin.kinds.fields import require_version, wrap_secret
+from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import build_policy_references
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, check_settings, split_rule
 from dwd.features.ldap.store import LdapConfig, LdapStore
-from dwd.meta.core.control.iam.entities import LDAP_VERSION
 
 _DEFAULT = "default"
 
@@ -50,7 +49,6 @@ class LdapHandler(Handler[LdapEntry]):
     async def plan_put(self, name: str, wanted: LdapEntry, _current: LdapEntry | None) -> list[Call]:
         if name != _DEFAULT:
             raise InvalidField("", "a cluster has only one directory", hint=f"name it {_DEFAULT}")
-        require_version(self.context, "LDAP", LDAP_VERSION)
         check_settings(wanted, secret := reveal_secret(wanted.secret))
         if find_spec("ldap") is None:
             self.warnings.append("nobody can sign in through LDAP until the nodes have the extra dwd[ldap]")

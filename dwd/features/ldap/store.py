@@ -16,18 +16,13 @@ from dataclasses import field, replace
 from functools import lru_cache
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.declaration import StoredState
-from dwd.api.admin.kinds.fields import require_version
 from dwd.api.admin.single_sign_on import SignOn, SingleSignOn
-from dwd.base import gates
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.ldap.accounts import ID_ATTRIBUTES
 from dwd.features.ldap.groups import Survey, compute_dn_key
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, split_rule
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
-from dwd.meta.core.control.iam.entities import LDAP_VERSION
 from dwd.meta.records import Records
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.objects.iam.directory import DIRECTORY, ORIGIN, SIGN_ON_NAME, Origin, StoredDirectory
@@ -62,7 +57,6 @@ IDENTITIES = RecordKind(
     merge=lambda earlier, later: Identities(
         id_attribute=earlier.id_attribute or later.id_attribute, group_ids=earlier.group_ids | later.group_ids
     ),
-    since=gates.LDAP_IDENTITIES,
 )
 
 
@@ -144,7 +138,7 @@ class LdapStore:
 
     async def bind_groups(self, survey: Survey, *, overwrite: Collection[str] = ()) -> None:
         """Binds the mapped DNs that are unbound or in `overwrite`, and forgets those that are no longer mapped."""
-        if not self._stores_identities() or (config := self.find()) is None:
+        if (config := self.find()) is None:
             return
         grants, sign_on = (*config.settings.policies, *config.settings.groups), self.find_sign_on()
         seen = {compute_dn_key(dn): group for dn, group in survey.groups.items()}
@@ -191,11 +185,10 @@ class LdapStore:
 
     async def save(self, settings: LdapSettings, password: str) -> None:
         """Stores validated settings. This region's operator roles stay in force."""
-        context, old = self._context, self.find()
-        require_version(context, "LDAP", LDAP_VERSION)
+        old = self.find()
         stored = StoredDirectory(settings=settings.model_dump_json(exclude_defaults=True))
-        if old is None and (version := self._meta.version(CONTROL_GROUP)) >= ORIGIN.since:
-            await self._origin.put(DEFAULT, Origin(version=version))
+        if old is None:
+            await self._origin.put(DEFAULT, Origin(version=self._meta.version(CONTROL_GROUP)))
         await self._open_directory().put(DEFAULT, stored, secret=password.encode())
         if old and old.role_rules:
             await self._put_sign_on(settings, old.role_rules)
@@ -203,10 +196,9 @@ class LdapStore:
     async def delete(self, *, by: str) -> None:
         await self.set_role_rules((), by=by)
         await self._open_directory().remove(DEFAULT)
-        if self._stores_identities():
-            await self._regional.remove(DEFAULT)
-            await self._identities.remove(DEFAULT)
-            await self._origin.remove(DEFAULT)
+        await self._regional.remove(DEFAULT)
+        await self._identities.remove(DEFAULT)
+        await self._origin.remove(DEFAULT)
 
     async def set_role_rules(self, rules: Sequence[str], *, by: str) -> None:
         """Replaces the operator roles. Removing a rule signs out all operators from the directory."""
@@ -226,13 +218,8 @@ class LdapStore:
         elif old and not message:
             await self._failures.remove("failure")
 
-    def _stores_identities(self) -> bool:
-        return self._meta.version(CONTROL_GROUP) >= gates.LDAP_IDENTITIES
-
     def _read_identities(self) -> Identities:
-        """Until an upgrade is finalized, some nodes may know only entryUUID."""
-        default = Identities(id_attribute="" if self._stores_identities() else ID_ATTRIBUTES[0])
-        return IDENTITIES.find(self._meta.view, DEFAULT) or default
+        return IDENTITIES.find(self._meta.view, DEFAULT) or Identities()
 
     def _open_directory(self) -> ReplicatedRecords[StoredDirectory]:
         return ReplicatedRecords(DIRECTORY, meta=self._meta, clock=self._context.clock, ring=self._context.keyring())
@@ -242,25 +229,6 @@ class LdapStore:
         if sign_on != self.find_sign_on():
             await self._sign_ons.put(SIGN_ON_NAME, sign_on)
             await self.refresh()
-
-
-def list_unreliable_dns(state: StoredState) -> list[str]:
-    """Returns the mapped DNs that did not lead to all members of their group at the last check."""
-    meta, view = state.meta, state.meta.view
-    regional = Records(REGIONAL_RECORDS, RegionalGroups, meta=meta, clock=state.clock).read_local(view)
-    keys = {key for record in regional for key in record.value.displaced | record.value.incomplete}
-    if not keys or (stored := DIRECTORY.find(view, DEFAULT)) is None:
-        return []
-    sign_ons = Records(SIGN_ON_RECORDS, SignOn, meta=meta, clock=state.clock).read_local(view, SIGN_ON_NAME)
-    dns = {dn for _, _, dn in _decode_settings(stored.settings).list_grants()}
-    dns |= {split_rule(rule)[1] for record in sign_ons for rule in record.value.rules}
-    return sorted(dn for dn in dns if compute_dn_key(dn) in keys)
-
-
-def list_other_id_attributes(state: StoredState) -> list[str]:
-    """Returns the attribute that identifies people, if release 1.4 would not use it."""
-    identities = IDENTITIES.find(state.meta.view, DEFAULT) or Identities()
-    return [identities.id_attribute] if identities.id_attribute in ID_ATTRIBUTES[1:] else []
 
 
 def _compute_rule_key(rule: str) -> str:

@@ -23,7 +23,6 @@ from typing import Any
 
 from yarl import URL
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
@@ -37,8 +36,6 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
-VERSION = gates.VAULT_KEYS
-AUTH_MOUNT_VERSION = gates.VAULT_AUTH_MOUNT
 AUTH_MOUNT = "approle"
 KMS_UNAVAILABLE = "objects.kms_unavailable"
 CALL_SECONDS = 3.0

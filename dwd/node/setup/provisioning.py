@@ -13,7 +13,7 @@ from pathlib import Path
 
 import structlog
 
-from dwd.api.admin import deleted_keys, iam, remotes, users
+from dwd.api.admin import deleted_keys, remotes, users
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.exits import Exit, exit_code
@@ -125,9 +125,7 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
                 "quickstart.key_taken", "the key in the variables is another user's", hint="choose another ID"
             )
     stale_ids = {await asyncio.to_thread(read_env_key_id, folder)} - {key.id}
-    if not is_current:  # nothing is deleted unless the new key can be created
-        iam.require_iam_support(context)
-        await users.require_unused_key_id(context, key.id)
+    if not is_current:
         stale_ids.add(key.id)
     for stale_id in stale_ids & own_ids:
         await users.delete_access_key(context, stale_id, revoke=False)  # the variables may be changed back

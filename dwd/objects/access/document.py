@@ -35,7 +35,6 @@ from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule
 from dwd.objects.access.principals import EVERYONE, Named, read_principals
 from dwd.objects.access.texts import Match, compile_matcher, list_variables
 
-_OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
 VERSIONS = ("2008-10-17", "2012-10-17")
 
 _ARN = "arn:aws:s3:::"
@@ -223,11 +222,6 @@ def _count_slow_patterns(document: str) -> int:
     return sum("?" in piece for text in unescaped.split('"') for piece in text.split("*")[1:-1])
 
 
-def mentions_sessions(data: bytes) -> bool:
-    """Returns whether a valid policy names a role or an OIDC claim, which releases before 1.2 cannot read."""
-    return _OF_SESSIONS.search(json.dumps(_parse(data))) is not None
-
-
 def _build_unique_dict(pairs: list[tuple[str, object]]) -> dict[str, object]:
     fields = dict(pairs)
     if len(fields) != len(pairs):
@@ -340,7 +334,6 @@ def _read_statement(
         other_resources=other_resources,
         conditions=conditions,
         keys=keys,
-        is_extended=not all(named.values()) or len(resources) < len(arns) or _LOCATION in keys,
         names_listening=_LISTENING in named.values(),
     )
 

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
 from dwd.objects.access.context import Context
 from dwd.objects.access.principals import ACCOUNT, Named, Principal
 from dwd.objects.access.texts import Match
-
-EXTENDED_VERSION = gates.EXTENDED_POLICIES
 
 
 @frozen
@@ -36,13 +33,8 @@ class Statement:
     conditions: tuple[Condition, ...]
     keys: frozenset[str] = frozenset()
     """The lowercase condition keys that the statement's conditions and variables use."""
-    is_extended: bool = False
-    """Whether the statement names another AWS service or s3:LocationConstraint.
-
-    Such a statement requires the cluster version EXTENDED_VERSION.
-    """
     names_listening: bool = False
-    """Whether the statement names s3:ListenBucketNotification, which releases before 1.5 cannot read."""
+    """Whether the statement names s3:ListenBucketNotification."""
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Returns whether the principal, resource and conditions match. The caller has already matched the action."""
@@ -65,14 +57,6 @@ class Policy:
     def keys(self) -> frozenset[str]:
         """The condition keys that the policy's statements use."""
         return frozenset(key for statement in self.statements for key in statement.keys)
-
-    @property
-    def has_extended_syntax(self) -> bool:
-        return any(statement.is_extended for statement in self.statements)
-
-    @property
-    def names_listening(self) -> bool:
-        return any(statement.names_listening for statement in self.statements)
 
     def list_required_principals(self) -> list[str]:
         """Returns the users and roles that must exist. A denied account must too, or the Deny binds nobody."""

@@ -30,7 +30,6 @@ from dwd.objects.attribution import identify_job
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.class_retention import retention_classes
-from dwd.objects.context import upgrade_pending_error
 from dwd.objects.read_through import open_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import Pacer
@@ -186,8 +185,6 @@ class Walk:
                 try:
                     deleted_count += (await self._job.shard(group, command)).count
                 except Conflict as error:
-                    if error.code == "meta.version_needed":
-                        raise upgrade_pending_error() from error
                     if error.code == "meta.bucket_stale":
                         raise Unavailable(error.code, error.message) from error
                     raise

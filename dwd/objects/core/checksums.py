@@ -4,9 +4,7 @@ A checksum is stored as "KIND:base64", where KIND is the algorithm. A composite 
 concatenated raw checksums. As in S3, it ends in "-N" for N parts. A full-object CRC is combined from the parts' CRCs
 and lengths.
 
-Hazard: release 1.1 cannot read or list an object whose KIND it does not know, and another region may still run that
-release. Checksums with newer algorithms are therefore stored as "SHA256:KIND:base64-1". Release 1.1 reads that as a
-composite SHA-256 checksum. The wrong value is harmless, because clients do not verify composite checksums.
+Checksums of NEWER_KINDS are stored as "SHA256:KIND:base64-1". That form must stay, because regions compare the texts.
 
 Source: Amazon S3 User Guide, "Checking object integrity". CRCs are combined as in zlib's crc32_combine. Appending n
 bytes multiplies the CRC by x^(8n) modulo the polynomial, and that factor is found by squaring matrices over GF(2).
@@ -19,7 +17,6 @@ import binascii
 import hashlib
 from collections.abc import Sequence
 
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.objects.core.hashers import new_hasher
@@ -28,7 +25,6 @@ from dwd.objects.values import Checksum, ChecksumKind
 NEWER_KINDS = frozenset(
     {ChecksumKind.SHA512, ChecksumKind.MD5, ChecksumKind.XXHASH64, ChecksumKind.XXHASH3, ChecksumKind.XXHASH128}
 )
-NEWER_KINDS_VERSION = gates.NEWER_CHECKSUMS
 _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
     ChecksumKind.CRC32: (32, 0xEDB88320),
     ChecksumKind.CRC32C: (32, 0x82F63B78),

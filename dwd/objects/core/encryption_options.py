@@ -5,13 +5,10 @@ from __future__ import annotations
 import json
 from dataclasses import asdict
 
-from dwd.base import gates
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 ENCRYPTION_OPTIONS = "encryption-options"
-OPTIONS_VERSION = gates.ENCRYPTION_OPTIONS
-"""The first cluster version in which buckets store these options and objects store `KmsOptions`."""
 
 
 @frozen

@@ -122,11 +122,6 @@ def decode_import_origin(encoded: bytes, stamp: int) -> Origin | None:
     return origin if origin is not None and origin.stamp == stamp else None
 
 
-def needs_extended_format(headers: ObjectHeaders, initiator: str = "") -> bool:
-    """Returns whether the headers need the format with extended fields, which older daemons cannot read."""
-    return bool(initiator or (headers is not DEFAULT and _collect_extended_fields(headers, initiator)))
-
-
 def _collect_extended_fields(headers: ObjectHeaders, initiator: str) -> dict[str, object]:
     lock = headers.lock
     more: dict[str, object] = {

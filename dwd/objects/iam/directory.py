@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.iam.entities import LDAP_LOGIN, LDAP_SUSPENDED, Entity
@@ -27,7 +26,7 @@ class StoredDirectory:
     """The JSON of `dwd.features.ldap.settings.LdapSettings`."""
 
 
-DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, since=gates.LDAP, former=DirectoryKey())
+DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, former=DirectoryKey())
 
 
 @frozen
@@ -36,7 +35,7 @@ class Origin:
     """The active version at which the directory was connected."""
 
 
-ORIGIN = RecordKind(name="ldap.origin", shape=Origin, since=gates.DIRECTORY_PEOPLE)
+ORIGIN = RecordKind(name="ldap.origin", shape=Origin)
 """A directory from release 1.4 has none, also after a restore or in a new region, and keeps its stricter defaults."""
 
 

@@ -12,10 +12,8 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, InvalidArgument, PermissionDenied
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetUserState
 from dwd.meta.core.control.iam.details import may_assume
 from dwd.meta.core.control.iam.entities import (
@@ -25,7 +23,6 @@ from dwd.meta.core.control.iam.entities import (
     LDAP_DISABLED_AT,
     SECONDS_MAX,
     STS_USER,
-    VERSION,
     Attributes,
     Entity,
 )
@@ -34,7 +31,6 @@ from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.access.patterns import Pattern, split_pattern
-from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import parse_role_name
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
@@ -99,7 +95,7 @@ class SessionIssuer:
         try:
             return await self._issue(session)
         except InvalidArgument as error:
-            if error.code != "sts.too_large" or self._meta.version(CONTROL_GROUP) < session_groups.VERSION:
+            if error.code != "sts.too_large":
                 raise
         return await self._issue(await self._groups.reduce_groups(session))
 
@@ -130,9 +126,7 @@ class SessionIssuer:
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
-            parsed = await read_policy_to_store(self._meta, policy.encode(), None)
-            if parsed.has_extended_syntax and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
-                raise version_needed_error("this session policy", EXTENDED_VERSION)
+            await read_policy_to_store(self._meta, policy.encode(), None)
         return Session(
             secret=secrets.token_hex(20),
             expires_unix_ms=(self._clock.unix_ms() // 1_000 + seconds) * 1_000,
@@ -144,8 +138,6 @@ class SessionIssuer:
         )
 
     async def _issue(self, session: Session) -> Issued:
-        if self._meta.version(CONTROL_GROUP) < VERSION:
-            raise version_needed_error("STS", VERSION)
         access_key = SESSION_PREFIX + base64.b32encode(secrets.token_bytes(10)).decode()
         return Issued(
             access_key=access_key,

@@ -8,9 +8,7 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.iam.entities import VERSION
 from dwd.meta.records import Records
 from dwd.net.middleware.request import Request
 from dwd.runtime.worker import Progress
@@ -54,7 +52,7 @@ class KeyUseRecorder:
 
     async def work(self) -> Progress:
         """Stores the current time as the last use of each key seen, unless a recent use is already stored."""
-        if not self._seen or self._meta.version(CONTROL_GROUP) < VERSION:
+        if not self._seen:
             return Progress.IDLE
         now_ms, keys_by_record = self._clock.unix_ms(), defaultdict[int, list[str]](list)
         self._stored = {key: used_ms for key, used_ms in self._stored.items() if now_ms - used_ms < RESOLUTION_MS}

@@ -8,20 +8,15 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.iam.details import select_prefixed
 from dwd.meta.core.control.iam.entities import LDAP_LOGIN, YES, Attributes, Entity, IamEdit, build_edit
 from dwd.meta.replicated.records import RecordKind, ReplicatedRecords
 from dwd.meta.view import ControlView
-from dwd.objects.access.keys import LDAP_USERNAME
-from dwd.objects.access.policy import Policy
 
 LOGIN_PREFIX = "ldap:"
 """Marks a name in a command as a login. No user's name has a colon."""
@@ -70,12 +65,6 @@ def read_username(attributes: Attributes) -> str:
     return "" if "/" in login or is_withheld(attributes) else login
 
 
-def require_username_support(meta: MetaClient, policy: Policy) -> None:
-    """Raises Conflict if the policy uses `ldap:username` while some node may be unable to read that."""
-    if LDAP_USERNAME in policy.keys and meta.version(CONTROL_GROUP) < gates.LDAP_USERNAME:
-        raise version_needed_error(f"a policy with {LDAP_USERNAME}", gates.LDAP_USERNAME)
-
-
 def plan_login(view: ControlView, user: str, login: str) -> dict[str, str]:
     """Returns the attributes to store together with the login that the directory reports."""
     old, login = view.iam_attributes(Entity.USER, user), login.casefold()
@@ -101,11 +90,10 @@ def plan_inheritance(view: ControlView, user: str) -> list[IamEdit]:
 
 
 async def retire_logins(meta: MetaClient, clock: Clock, user: str) -> None:
-    """Remembers the logins of a user who is about to be deleted. No policy can use them before version 22."""
+    """Remembers the logins of a user who is about to be deleted."""
     attributes = meta.view.iam_attributes(Entity.USER, user)
-    if meta.version(CONTROL_GROUP) >= RETIRED.since:
-        for login in sorted({read_username(attributes).casefold(), *select_prefixed(attributes, FORMER)} - {""}):
-            await ReplicatedRecords(RETIRED, meta=meta, clock=clock).put(_name_record(login), RetiredLogin(user=user))
+    for login in sorted({read_username(attributes).casefold(), *select_prefixed(attributes, FORMER)} - {""}):
+        await ReplicatedRecords(RETIRED, meta=meta, clock=clock).put(_name_record(login), RetiredLogin(user=user))
 
 
 async def release_retired_login(meta: MetaClient, clock: Clock, login: str) -> None:

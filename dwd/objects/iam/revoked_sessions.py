@@ -7,15 +7,12 @@ from __future__ import annotations
 
 import hashlib
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import HOUR_SECONDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.iam.entities import STS_USER
 from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
@@ -24,7 +21,6 @@ from dwd.meta.replicated.release_1_4 import SessionAttributes
 from dwd.meta.view import ControlView
 from dwd.objects.iam.sessions import Session
 
-VERSION = gates.SESSION_REVOCATION
 KEPT_MS = 13 * HOUR_SECONDS * 1_000
 """Longer than any session lasts."""
 REVOCATIONS_MAX = 1_000
@@ -53,14 +49,12 @@ def _merge_revocations(earlier: Revocations, later: Revocations) -> Revocations:
 
 
 REVOCATIONS = RecordKind(
-    name="session.revoked", shape=Revocations, merge=_merge_revocations, since=VERSION, former=SessionAttributes()
+    name="session.revoked", shape=Revocations, merge=_merge_revocations, former=SessionAttributes()
 )
 
 
 async def revoke_sessions(meta: MetaClient, clock: Clock, session: Session) -> None:
     """Revokes this session, and all others that its OIDC identity has obtained so far."""
-    if meta.version(CONTROL_GROUP) < VERSION:
-        raise version_needed_error("revoking your temporary credentials", VERSION)
     answer = await meta.read(ListAccessKeys(user=STS_USER), deadline=clock.monotonic() + CALL_SECONDS)
     now_ms, identity = clock.unix_ms(), _hash_identity(session)
 
@@ -83,7 +77,7 @@ def is_session_revoked(view: ControlView, session: Session) -> bool:
 
 
 def list_keys_of_revoked_sessions(view: ControlView, now_ms: int) -> list[str]:
-    """Returns the sealing keys with which a release before VERSION would still accept revoked sessions."""
+    """Returns the sealing keys with which release 1.3 would still accept revoked sessions."""
     keys = {key for entry in _select_recent(REVOCATIONS.find(view, DEFAULT), now_ms) for key in entry.keys}
     return sorted(key for key in keys if (row := view.access_key(key).key) and row.standing is Standing.ENABLED)
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.meta.view import ControlView
 from dwd.objects.access.conditions import GROUPS, GROUPS_KEPT_FOR, Condition
 from dwd.objects.access.context import Context
@@ -20,8 +19,6 @@ from dwd.objects.iam.policy_index import PolicyIndex
 from dwd.objects.iam.sessions import Session
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
-
-VERSION = gates.SESSION_GROUPS
 
 
 class GroupSelector:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import json
 from contextlib import suppress
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists
 from dwd.base.frozen import frozen
@@ -28,7 +27,7 @@ class StandIn:
     """The marker, whose presence is all that counts."""
 
 
-STAND_IN = RecordKind(name="minio.stand-in", shape=StandIn, since=gates.MINIO_STAND_IN)
+STAND_IN = RecordKind(name="minio.stand-in", shape=StandIn)
 MARKER_PATH = STAND_IN.build_path(DEFAULT)
 SET_MARKER = SetRecord(path=MARKER_PATH, body=to_json(StandIn()) + b"\n")
 """The command with which a restore marks an empty cluster, before it adds any policy."""

@@ -5,18 +5,14 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.iam.details import INLINE, select_prefixed
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.document import read_new_policy, read_policy
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.stored_format import POLICY
-from dwd.objects.iam.logins import require_username_support
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
 
@@ -28,13 +24,9 @@ _WITH_DOCUMENT = {Entity.POLICY: "policy", Entity.KEY: "key"}
 async def read_policy_to_store(meta: MetaClient, document: bytes, bucket: str | None) -> Policy:
     """Parses a new policy with the meaning that it has in this store.
 
-    Raises InvalidArgument access.malformed_policy, or Conflict if it needs release 1.5 and that is not finalized.
+    Raises InvalidArgument access.malformed_policy.
     """
-    policy = await run_in_steps(read_new_policy(document, bucket, as_minio=stands_in_for_minio(meta.view)))
-    require_username_support(meta, policy)
-    if policy.names_listening and meta.version(CONTROL_GROUP) < gates.LISTEN_ACTION:
-        raise version_needed_error("a policy with s3:ListenBucketNotification", gates.LISTEN_ACTION)
-    return policy
+    return await run_in_steps(read_new_policy(document, bucket, as_minio=stands_in_for_minio(meta.view)))
 
 
 async def read_stored_policies(view: ControlView) -> AsyncIterator[tuple[str, str, Policy]]:

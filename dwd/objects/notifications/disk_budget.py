@@ -12,9 +12,8 @@ from collections.abc import Callable
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.ids import NodeId, hex_id
 from dwd.base.limits import disk_reserve_bytes
-from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.units import MIB
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import Liveness
@@ -59,8 +58,6 @@ class DiskBudget:
 
         `outbox_bytes` is the space that each shard may need, or 0 while no bucket has notification rules.
         """
-        if self._meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
-            return
         reports, space = self._read_reports(), await self._measure_space(outbox_bytes) if outbox_bytes else None
         old = reports.get(self._name)
         if space is not None and (old is None or _is_significant_change(old, space)):

@@ -86,14 +86,6 @@ class FeedSender:
         self._places = {group: cursor for group, cursor in self._places.items() if group in led}
         self.finished.intersection_update(led)
 
-    async def send(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
-        """Sends one page of the change feed of a shard that has no event outbox yet.
-
-        Returns whether there may be more. `rules` is keyed by bucket.
-        """
-        self.finished.discard(group)
-        return await self._send_page(group, webhook, rules, {})
-
     async def send_remaining_page(self, group: GroupId, webhook: Webhook, rules: Mapping[str, Sequence[Rule]]) -> bool:
         """Sends a page of changes that predate the shard's outbox, and returns whether there may be more.
 

@@ -13,7 +13,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.notifications import OUTBOX_VERSION
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PAGE_MAX, EventQueue, ListQueues, ListSubscriptions, Subscription
 from dwd.runtime.observability.metrics import Audience, counter
@@ -34,12 +33,12 @@ class Outboxes:
         self._queue_cache: dict[GroupId, tuple[LogIndex, Sequence[EventQueue]]] = {}
 
     async def read_all_queues(self) -> Mapping[GroupId, Sequence[EventQueue]]:
-        """Returns the queues of each locally led shard with an outbox.
+        """Returns the queues of each locally led shard.
 
         A shard that does not respond keeps its cached value, and the others are still read.
         """
         meta = self._meta
-        led = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= OUTBOX_VERSION]
+        led = [group for group in meta.shards() if meta.leads(group)]
         self._queue_cache = {group: self._queue_cache.get(group, (LogIndex(0), ())) for group in led}
         for group in led:
             if self._queue_cache[group][0] != (position := meta.position(group)):

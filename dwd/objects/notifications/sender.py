@@ -19,7 +19,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, stamp_ms
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
+from dwd.base.notifications import KIND, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
@@ -96,9 +96,6 @@ class Sender:
             if self._clock.monotonic() >= until:
                 return True
             self._last = (group, bucket)
-            if self._meta.version(group) < OUTBOX_VERSION:
-                more |= await self.feed.send(group, webhook, rules)
-                continue
             if group not in self.feed.finished:
                 more |= await self.feed.send_remaining_page(group, webhook, rules)
             if bucket != _FEED and group in self.feed.finished:

@@ -114,7 +114,7 @@ class ForeignWriteCheck:
             protected_until_ms=last_ms,
             copied_until_ms=self._clock.unix_ms() if history.is_restored else history.copied_until_ms,
             in_step_ms=0,
-            has_unmarked_copies=not self._records.all_nodes_mark_copies,
+            has_unmarked_copies=False,
             is_restored=False,
         )
         self._history = await self._records.save_history(self._pair, accepted, job.fence)
@@ -163,7 +163,6 @@ class ForeignWriteCheck:
             deletes=self._deletes,
             in_step_ms=status.in_step_ms,
             is_restored=history.is_restored or not (history.job == job.id or self._records.is_live(history.job)),
-            has_unmarked_copies=history.has_unmarked_copies or not self._records.all_nodes_mark_copies,
         )
 
     async def _find_newest(self, job: RunningJob, target: RemoteBucket, survey: _Survey) -> None:

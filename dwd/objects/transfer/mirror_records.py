@@ -7,10 +7,9 @@ import json
 from collections.abc import Callable
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, JobId, job_name
+from dwd.base.ids import JobId, job_name
 from dwd.base.json_form import from_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.fencing import Fence
@@ -18,8 +17,6 @@ from dwd.meta.records import RecordCopy, Records
 from dwd.objects.transfer.bucket_pair import BucketPair
 from dwd.objects.transfer.core.target_history import TargetHistory
 
-MARKS_VERSION = gates.MIRROR_MARKS
-"""The first version of the control group at which every node marks the copies of mirrors."""
 HISTORY_KIND, FINDINGS_KIND = "mirror.target", "mirror.findings"
 
 
@@ -51,10 +48,6 @@ class MirrorRecords:
         self._histories = Records(HISTORY_KIND, TargetHistory, meta=meta, clock=clock)
         self._findings = Records(FINDINGS_KIND, Findings, meta=meta, clock=clock)
         self._meta = meta
-
-    @property
-    def all_nodes_mark_copies(self) -> bool:
-        return self._meta.version(CONTROL_GROUP) >= MARKS_VERSION
 
     def is_live(self, job: int) -> bool:
         """Returns whether the job is an active mirror. Several of them may copy the same source to the same target."""

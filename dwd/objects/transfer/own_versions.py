@@ -8,7 +8,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning
-from dwd.meta.core.shard.commands import IMPORT_VERSION, DeleteObject, Imported
+from dwd.meta.core.shard.commands import DeleteObject, Imported
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects import multipart, put, versions
@@ -16,7 +16,6 @@ from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.context import Context, bucket_row, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
-from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket
@@ -37,7 +36,6 @@ class OwnVersions:
 
     async def require_compatible(self, *, has_versions: bool, has_locks: bool) -> None:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
-        require_control_version(self._context, IMPORT_VERSION)
         row = await read_current_bucket(self._context, self._name, deadline=self._new_deadline())
         if self._context.meta.view.get_strong_config(self._name):
             raise strong_unsupported_error(self._name, "importing versions")

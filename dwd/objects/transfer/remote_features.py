@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import SetSetting
@@ -17,8 +16,6 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
-VERSION = gates.REMOTE_FEATURES
-"""The state machine version that the control group must have reached before features are detected and stored."""
 SAVE_SECONDS = 10.0
 
 

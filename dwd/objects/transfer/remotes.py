@@ -10,7 +10,6 @@ from weakref import WeakValueDictionary
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import NotFound
-from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
@@ -22,7 +21,7 @@ from dwd.objects.s3client.core.answers import read_bucket_names
 from dwd.objects.s3client.core.requests import Keys, Request
 from dwd.objects.s3client.credentials import Credentials, HostCredentials
 from dwd.objects.s3client.server import Server
-from dwd.objects.transfer.remote_features import VERSION, StoredFeatures
+from dwd.objects.transfer.remote_features import StoredFeatures
 from dwd.objects.transfer.remote_routes import may_use_proxy_variables
 from dwd.runtime.turns import run_in_steps
 
@@ -119,9 +118,7 @@ class Remotes:
         trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
         return Server(clock=self._clock, rng=self._rng, authority=trusted, proxy_variables=proxy_variables)
 
-    def _open_feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
-        if self._meta.version(CONTROL_GROUP) < VERSION:
-            return None
+    def _open_feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures:
         store = self._features.get((row.name, bucket))
         if store is None or store.row != row:
             store = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)

@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TypeVar
 
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import Busy, DeadlineExceeded, Unavailable, VersionRefused
+from dwd.base.errors import Busy, DeadlineExceeded, Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.query import Query
 
@@ -26,6 +26,6 @@ async def read_history(context: AdminContext, query: Query[A], *, led: bool = Tr
     if led:
         try:
             return await meta.read(query, deadline=clock.monotonic() + LEADER_SECONDS), False
-        except (Unavailable, DeadlineExceeded, Busy, VersionRefused):
+        except (Unavailable, DeadlineExceeded, Busy):
             pass
     return await meta.read_nearby(CONTROL_GROUP, query, deadline=clock.monotonic() + LEADER_SECONDS), True

@@ -11,14 +11,11 @@ from typing import Annotated, Any
 
 from pydantic import AwareDatetime, BeforeValidator, Field, JsonValue, SecretStr, ValidationError, WrapValidator
 
-from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.handler import InvalidField, Secret
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.instants import parse_time
 from dwd.base.quantities import convert_to_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import DAY_MS, format_instant
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.objects.access.document import decode_policy_text
 
 _PLAIN_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
@@ -124,12 +121,6 @@ def check_plain_name(name: str) -> None:
     if not _PLAIN_NAME.fullmatch(name):
         hint = "use 1 to 63 letters, digits, dots, dashes and underscores"
         raise InvalidArgument("config.invalid", f"{name[:64]!r} is not a valid name", hint=hint)
-
-
-def require_version(context: AdminContext, what: str, version: int) -> None:
-    """Raises Conflict meta.version_needed unless the cluster has activated this version of its Raft commands."""
-    if context.meta.version(CONTROL_GROUP) < version:
-        raise version_needed_error(what, version)
 
 
 def reserve_name(names: set[str], name: str, limit: int, what: str) -> None:

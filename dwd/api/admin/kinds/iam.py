@@ -92,7 +92,6 @@ class EntityHandler(Handler[E]):
         return [Call(self.removal_method, {"name": name})]
 
     def check_and_reserve_name(self, name: str) -> None:
-        iam.require_iam_support(self.context)
         _ = iam.build_create_edit(self.context, self.entity, name, {})
         reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
 

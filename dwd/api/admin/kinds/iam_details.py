@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.iam_details import FIELDS, Details, decode_details, keep_wording, plan_details
 from dwd.api.admin.kinds.fields import attribute_errors_to, encode_policy
@@ -34,7 +33,6 @@ async def plan_fields(context: AdminContext, kind: Entity, name: str, entry: Ent
     fields["trust_policy"] = "" if trust is None else keep_wording(encode_policy(trust), current.trust_policy)
     if (wanted := Details(**fields)) == current:
         return []
-    await iam.require_details_support(context)
     for field, value in fields.items():
         with attribute_errors_to(field):
             await plan_details(

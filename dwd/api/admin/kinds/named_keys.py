@@ -9,7 +9,6 @@ from dwd.api.admin.kinds.fields import (
     Seconds,
     attribute_errors_to,
     check_plain_name,
-    require_version,
     reserve_name,
     wrap_secret,
 )
@@ -83,8 +82,6 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
         return []
 
     async def _plan_vault(self, name: str, entry: VaultEntry, secret: str) -> Call:
-        version = vault.VERSION if entry.auth_mount == vault.AUTH_MOUNT else vault.AUTH_MOUNT_VERSION
-        require_version(self.context, "keeping this key in Vault", version)
         mount, _, key = entry.key.rpartition("/")
         login = entry.model_dump(exclude={"endpoint", "key", "cache_seconds"})
         transit = vault.Transit(address=entry.endpoint, mount=mount, key=key, secret=secret, **login)

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dwd.api.admin.kinds.fields import require_version, wrap_secret
+from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import EntityHandler
 from dwd.api.admin.rpc.iam import require_usable_provider
 from dwd.api.admin.single_sign_on import (
-    SECOND_FACTOR_VERSION,
     SECRET_CHARACTERS_MAX,
-    SECRET_VERSION,
     SingleSignOn,
     check_sign_on,
 )
@@ -88,13 +86,10 @@ class SignOnHandler(Handler[SignOnEntry]):
         """Validates the settings, and returns the call that enables single sign-on through the provider."""
         check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes), wanted.second_factors)
         self.warnings += [f"sign_on/{name}: {text}" for text in list_factor_warnings(wanted.second_factors)]
-        if wanted.second_factors:
-            require_version(self.context, "requiring a second factor", SECOND_FACTOR_VERSION)
         planned = self.planned.get("providers", {}).get(name)
         if planned.key_set if planned else self.view.iam_attributes(Entity.PROVIDER, name).get(KEYS):
             raise InvalidField("", f"provider {name} has fixed keys and is never contacted", hint="remove its key_set")
-        if secret := reveal_secret(wanted.client_secret):
-            require_version(self.context, "single sign-on with a client secret", SECRET_VERSION)
+        secret = reveal_secret(wanted.client_secret)
         if len(secret) > SECRET_CHARACTERS_MAX or not secret.isprintable():
             raise InvalidField("client_secret", "the client secret is invalid", hint="check its file or variable")
         return [Call("Iam/SetSignOn", {"name": name, **dict(wanted), "client_secret": secret})]

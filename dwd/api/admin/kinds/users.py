@@ -18,7 +18,6 @@ from dwd.api.admin.kinds.fields import (
     attribute_errors_to,
     encode_policy,
     parse_number_with,
-    require_version,
     reserve_name,
     wrap_secret,
 )
@@ -36,9 +35,8 @@ from dwd.api.admin.kinds.handler import (
 from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, build_policy_references, insert_details, plan_links
 from dwd.api.admin.kinds.iam_details import decode_fields, plan_fields
 from dwd.api.admin.points import SYSTEM_BUCKETS
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
-from dwd.meta.core.control.commands import KEY_OPTIONS_VERSION, NO_QUOTA, Holder, Quota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.details import IAM_API, PARENT
 from dwd.meta.core.control.iam.entities import Entity
@@ -147,8 +145,6 @@ class UserHandler(Handler[UserEntry]):
             *plan_links(Entity.USER, name, Entity.ROLE, wanted.roles, current.roles),
         ]
         links = insert_details(links, await plan_fields(self.context, Entity.USER, name, wanted))
-        if changes.get("iam_api"):
-            await iam.require_details_support(self.context)
         for key, all_regions in (("quota", False), ("quota_all_regions", True)):
             if (quota := getattr(wanted, key)) != getattr(current, key):
                 fields = {"holder": "user", "name": name, "all_regions": all_regions, **dict(quota)}
@@ -167,13 +163,9 @@ class UserHandler(Handler[UserEntry]):
         require_unchanged(
             wanted, current, "admin", hint=f"write `admin: {str(current.admin).lower()}`, or add another user"
         )
-        if wanted.policies:
-            iam.require_iam_support(self.context)
         if wanted.no_new_buckets:
             with attribute_errors_to("no_new_buckets"):
-                users.require_restrictable_user(self.context, admin=wanted.admin)
-        if wanted.minio_compatible != current.minio_compatible:
-            require_version(self.context, "MinIO compatibility", entities.MINIO_USER_VERSION)
+                users.require_restrictable_user(admin=wanted.admin)
         if wanted.quota_all_regions != _UNLIMITED and self.view.federation() is None:
             raise InvalidField("quota_all_regions", "this cluster has no regions", hint="use `quota`")
 
@@ -265,15 +257,12 @@ class KeyHandler(Handler[KeyEntry]):
             if wanted.secret == current.secret:
                 require_unchanged(wanted, current, "expires", "policy", hint="give the key a new secret as well")
                 return [switch]
-        iam.require_iam_support(self.context)
         reserve_name(self._ids_by_user[wanted.user], name, KEYS_PER_USER_MAX, "keys for one user")
         if not wanted.secret:
             raise InvalidField(
                 "secret", "a new access key requires a secret", hint="add `secret` with a file or a variable"
             )
         users.check_imported_key(AccessKey(id=name, secret=reveal_secret(wanted.secret)))
-        if self.view.federation():
-            await users.require_unused_key_id(self.context, name)
         fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal_secret(wanted.secret)}
         if wanted.expires:
             fields["expires_unix_ms"] = expires = (wanted.expires - _EPOCH) // _MILLISECOND
@@ -282,10 +271,7 @@ class KeyHandler(Handler[KeyEntry]):
         if wanted.policy is not None:
             with attribute_errors_to("policy"):
                 fields["policy"] = await iam.validate_policy(encode_policy(wanted.policy), self.context)
-        if self.context.meta.version(CONTROL_GROUP) >= KEY_OPTIONS_VERSION:
-            return [Call("Admin/CreateAccessKey", fields | {"disabled": not wanted.enabled, "replace": bool(current)})]
-        revocation = [Call("Admin/DeleteAccessKey", {"id": name})] if current else []
-        return [*revocation, Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
+        return [Call("Admin/CreateAccessKey", fields | {"disabled": not wanted.enabled, "replace": bool(current)})]
 
     async def plan_removal(self, name: str, _current: KeyEntry) -> list[Call]:
         return [Call("Admin/DeleteAccessKey", {"id": name, "pruned": True})]

@@ -12,18 +12,15 @@ from dataclasses import field
 from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.users import read_user
-from dwd.api.admin.version_wait import await_version
-from dwd.base import gates, subjects
+from dwd.base import subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.iam.entities import GENERATION, STS_USER, Entity
 from dwd.meta.core.control.rows import Standing
-from dwd.meta.core.shard.commands import IMPORT_VERSION
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.events import record
 from dwd.meta.records import Records
@@ -50,7 +47,6 @@ that are added concurrently also fit in that page.
 """
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
 """How long a revocation is kept. This exceeds the lifetime of any link, even with clock skew."""
-REVOCATIONS_VERSION = gates.LINK_REVOCATION
 
 
 @frozen
@@ -196,16 +192,10 @@ def link_id_of_url(url: str) -> str:
 
 
 async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> None:
-    """Revokes the link with this id in this region. Raises InvalidArgument, Busy, Conflict meta.version_needed."""
+    """Revokes the link with this id in this region. Raises InvalidArgument or Busy."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "run `dwctl events --kind object.shared` to list link ids"
         raise InvalidArgument("share.id", f"a link id must be {LINK_ID_DIGITS} hex digits", hint=hint)
-    await await_version(context, REVOCATIONS_VERSION)
-    if context.meta.version(CONTROL_GROUP) < REVOCATIONS_VERSION:
-        hint = "finalize the upgrade to 1.2, or disable the key that signed the link"
-        raise Conflict(
-            "meta.version_needed", "some nodes may run an older release that would still serve the link", hint=hint
-        )
     records, now_ms = (
         Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
         context.clock.unix_ms(),
@@ -234,9 +224,8 @@ async def _delete_null_version(
         return Deletion(existed=False)
     if object_info(row).etag != request.seen_etag:
         raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
-    stamp = row.modified if context.meta.version(CONTROL_GROUP) >= IMPORT_VERSION else 0
     return await context.objects.delete_version(
-        OPERATOR, request.bucket, request.key, NULL, expected_stamp=stamp, deadline=deadline
+        OPERATOR, request.bucket, request.key, NULL, expected_stamp=row.modified, deadline=deadline
     )
 
 

@@ -271,16 +271,9 @@ def _has_silent_devices(context: AdminContext, answers: Iterable[tuple[NodeRow, 
 
 
 def _list_unreported_shards(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
-    """Returns the shards that no node has reported on.
-
-    Nodes on an older release report how many shards they lead, but not which. If they lead at least as many shards as
-    are unreported, this function assumes that they lead those shards, and returns an empty list.
-    """
-    nodes = list(nodes)
+    """Returns the shards that no node has reported on."""
     led = {group for node in nodes for group in node.shards}
-    unknown = [group for group in shards if group not in led]
-    unnamed = sum(node.shards_led for node in nodes if not node.shards)
-    return unknown if len(unknown) > unnamed else []
+    return [group for group in shards if group not in led]
 
 
 def _clear_totals(total: pb.HealStatusReply) -> None:

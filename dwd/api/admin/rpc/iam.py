@@ -169,7 +169,6 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return request.details
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
-        iam.require_iam_support(self._context)
         attributes = {
             entities.ISSUER: request.issuer,
             entities.AUDIENCES: json.dumps(list(request.audiences)),

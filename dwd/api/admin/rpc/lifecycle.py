@@ -13,11 +13,9 @@ from dwd.api.admin.storage_classes import (
     set_storage_class,
     storage_classes,
 )
-from dwd.api.admin.version_wait import propose
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
-from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.rows import BucketRow, UserRow
@@ -162,10 +160,9 @@ async def set_quota(
     while True:  # until the deadline; the record must name the quota that this change has really replaced
         await meta.refresh_view(deadline=deadline)
         before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
-        replaces = before if meta.version(CONTROL_GROUP) >= REPLACES_VERSION else None
-        command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=replaces)
+        command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=before)
         try:
-            await propose(context, command, deadline=deadline)
+            await context.meta.control(command, deadline=deadline)
             break
         except Conflict as error:
             if error.code != "meta.quota_changed":

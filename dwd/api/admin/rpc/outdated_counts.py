@@ -33,6 +33,4 @@ def list_outdated_shards(reports: Collection[LeaderReport], *, has_silent_device
 
 
 def _is_behind(report: LeaderReport, newest_ms: int) -> bool:
-    if report.stored.HasField("devices_changed_ms"):
-        return report.stored.devices_changed_ms < newest_ms
-    return report.stored.recounting and not report.degraded  # release 1.3 reports its old count until the next ends
+    return report.stored.HasField("devices_changed_ms") and report.stored.devices_changed_ms < newest_ms

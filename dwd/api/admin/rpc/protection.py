@@ -67,8 +67,7 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
 def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStatusReply]) -> None:
     """Adds the failure tolerance of stored blocks to the cluster status.
 
-    Nothing is added until the blocks of every shard have been counted. Nothing is added either while a node runs
-    release 1.2, which does not report this figure.
+    Nothing is added until the blocks of every shard have been counted.
     """
     redundancy = reply.redundancy
     if not redundancy.HasField("blocks_degraded") or not all(

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.outdated_counts import LeaderReport, list_outdated_shards
 from dwd.base.errors import DwError
-from dwd.base.ids import GroupId, group_kind
+from dwd.base.ids import GroupId
 from dwd.meta.core.shard.queries import Holding
 from dwd.meta.core.shard.rows import ShardCounts
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -32,7 +32,7 @@ SILENT_SECONDS = 3.0
 async def add_local_stats(context: AdminContext, reply: pb.NodeStatusReply) -> None:
     """Adds the statistics of the shards that this node leads, and of leaderless shards with a local replica.
 
-    Also adds the totals over the shards that this node leads, which older daemons use.
+    Also adds the totals over the shards that this node leads.
     """
     local_groups = frozenset(context.host.groups())
     results = await asyncio.gather(
@@ -95,7 +95,7 @@ def add_stats(
 
     `buckets` is the number of buckets. It is None if the local replica of the control Raft group may be stale.
     """
-    reported = [figures for answer in answers for figures in _extract_shard_stats(answer)]
+    reported = [figures for answer in answers for figures in answer.shards]
     reply.by_shard = True
     led = {figures.group: figures for figures in reported if figures.leads}
     reply.unknown_shards.extend(group for group in shards if group not in led)
@@ -117,7 +117,7 @@ def add_stats(
 
 
 def _build_leader_report(answer: pb.NodeStatusReply) -> LeaderReport:
-    led = [figures for figures in _extract_shard_stats(answer) if figures.leads]
+    led = [figures for figures in answer.shards if figures.leads]
     return LeaderReport(
         shards=[figures.group for figures in led],
         blocks=sum(figures.blocks for figures in led),
@@ -130,31 +130,6 @@ def _has_silent_devices(reply: pb.ClusterStatusReply) -> bool:
     """Returns whether a node with devices did not respond, and is not yet declared down."""
     silent = {node.id for node in reply.nodes if node.state == "unreachable"}
     return any(device.node in silent and device.state == "unreachable" for device in reply.devices)
-
-
-def _extract_shard_stats(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
-    """Returns a node's statistics per shard.
-
-    An older daemon reports only the totals over all shards that it leads. These totals are attributed to the first of
-    those shards, so that the cluster's totals are correct.
-    """
-    if answer.by_shard or not answer.HasField("usage"):
-        return answer.shards
-    led = [
-        group.group
-        for group in answer.groups
-        if group_kind(group.group) == "shard" and _is_led_by(group, answer.node.id)
-    ]
-    figures = [pb.ShardFigures(group=group, leads=True) for group in led]
-    if figures:
-        first, usage, redundancy = figures[0], answer.usage, answer.redundancy
-        first.objects, first.bytes, first.gc_pending = usage.objects, usage.bytes, redundancy.gc_pending
-        first.blocks, first.blocks_short = redundancy.blocks, redundancy.blocks_degraded
-    return figures
-
-
-def _is_led_by(group: pb.GroupInfo, node: str) -> bool:
-    return any(member.node == node and member.state == "leader" for member in group.members)
 
 
 def _add_last_known_totals(

@@ -12,13 +12,12 @@ from dataclasses import replace
 
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.rpc.base import Context
-from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import REGISTERED
 from dwd.base.errors import InvalidArgument
 from dwd.base.validation.fields import Declared, get_declared_field, list_declared_fields
 from dwd.base.validation.media_types import parse_type_pattern
 from dwd.base.validation.sniffing import HEAD_BYTES
-from dwd.meta.core.control.documents import RULES, RULES_VERSION
+from dwd.meta.core.control.documents import RULES
 from dwd.objects.core.content_rules import (
     SCHEMA_BYTES_MAX,
     TYPES_MAX,
@@ -122,7 +121,6 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
         raise InvalidArgument("objects.schema_too_large", f"a schema can be at most {SCHEMA_BYTES_MAX:,} bytes")
     rules = replace(rules, types=tuple(map(parse_type_pattern, rules.types)))
     await run_in_steps(build_validator(rules))
-    await await_version(context, RULES_VERSION)
     await context.objects.set_document(OPERATOR, bucket, RULES, encode_rules(rules), deadline=context.deadline())
     return rules
 

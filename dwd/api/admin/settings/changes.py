@@ -16,7 +16,6 @@ from dwd.api.admin.settings.minio_switch import check_minio_mode_change
 from dwd.api.admin.settings.names import format_setting_key, format_stored_value
 from dwd.api.admin.settings.needed_versions import require_supported
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
-from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
@@ -28,9 +27,7 @@ from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_time
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
-from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.records import retry_on_conflict
 from dwd.net.middleware.current import guard_change, record_audit_change
 
@@ -127,7 +124,6 @@ async def apply_plan(
     given, it also raises that error if the settings are no longer at that version.
     """
     reason = sanitize_remark(reason, "settings.reason")
-    await await_version(context, table.VERSION)
     plan: Plan | None = None
 
     async def plan_and_commit() -> tuple[Plan, int]:
@@ -197,7 +193,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (*build_setting_commands(whole, meta.version(CONTROL_GROUP)), *_build_tier_touch_commands(proposal))
+    commands = (whole, *_build_tier_touch_commands(proposal))
     async with guard_change(proposal):
         receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():

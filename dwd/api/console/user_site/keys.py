@@ -26,9 +26,10 @@ from dwd.meta.core.control.users import KEYS_PER_USER_MAX
 from dwd.net.middleware.request import Effect
 from dwd.objects.iam.child_keys import build_parent_reference, find_parent
 from dwd.objects.iam.key_use import read_last_uses
-from dwd.objects.iam.revoked_sessions import ASK_ADMIN, VERSION, revoke_sessions
+from dwd.objects.iam.revoked_sessions import ASK_ADMIN, revoke_sessions
 from dwd.objects.s3client.core.requests import Keys
-from dwd.regions.failover import lag_limit
+from dwd.regions.failover.messages import AskActiveVersion
+from dwd.runtime.concurrency import map_concurrent
 
 OWN_KEYS_MAX = 20
 RESERVED_KEYS = 20
@@ -155,18 +156,16 @@ async def _revoke_temporary(view: UserView, _form: Arguments) -> Done:
 
 
 async def _require_regions_follow(node: AdminContext) -> None:
-    """Raises Conflict if another region may go on accepting the sessions that this one has revoked."""
+    """Raises Conflict if a region does not answer. It may go on accepting the sessions that this one has revoked."""
     if (federation := node.meta.view.federation()) is None:
         return
-    links = node.regions.links
+    links, deadline = node.regions.links, node.deadline()
+    others = [region for region in federation.charter.members() if region != federation.own]
     try:
-        older = await lag_limit.list_older_regions(node.meta, links, federation, VERSION, deadline=node.deadline())
+        await map_concurrent(others, lambda region: links.ask(region, AskActiveVersion(), deadline=deadline))
     except DwError as error:
         message = "your credentials are revoked here, but may still work in a region that does not answer"
         raise Conflict("console.partly_revoked", message, hint=f"{ASK_ADMIN} there") from error
-    if older:
-        message = f"your credentials are revoked here, but may still work in {', '.join(older)}"
-        raise Conflict("console.partly_revoked", message, hint=ASK_ADMIN)
 
 
 def _format(keys: Keys) -> str:

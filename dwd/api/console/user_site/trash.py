@@ -129,7 +129,7 @@ async def _restore_file(view: UserView, target: TrashCursor, *, replaces: bool) 
         )
         for entry in [each async for each in _open_trash(view).each(query) if each.id == target.entry]:
             if _may_restore(access, entry):
-                writer, deadline = identify_writer(objects.meta, view.caller), view.services.node.deadline()
+                writer, deadline = identify_writer(view.caller), view.services.node.deadline()
                 outcome = await restore_to_key(
                     objects,
                     access.row,

@@ -47,7 +47,6 @@ _ERRORS = {
     "ldap.not_configured": S3Error("InvalidAction", 400),
     "ldap.refused": S3Error("AccessDenied", 403),
     "ldap.unavailable": S3Error("IDPCommunicationError", 400),
-    "meta.version_needed": S3Error("InvalidAction", 400),
     "s3.expired_token": S3Error("ExpiredToken", 403),
     "s3.invalid_access_key": S3Error("InvalidClientTokenId", 403),
     "s3.invalid_token": S3Error("InvalidClientTokenId", 403),

@@ -11,7 +11,7 @@ from dataclasses import asdict
 from functools import lru_cache, partial
 from typing import Any
 
-from dwd.api.admin.bucket_owner import list_consequences, require_owner_changes
+from dwd.api.admin.bucket_owner import list_consequences
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal_secret
@@ -118,7 +118,6 @@ class BucketHandler(Handler[Bucket]):
         check_storage(self.context, change)
         check_regions(self.context, change)
         if change.changes_owner:
-            await require_owner_changes(self.context)
             notes = list_consequences(self.view, name, change.current.owner or "", wanted.owner or "")
             self.warnings += [f"buckets/{name} changes its owner: {note}" for note in notes]
         if current and (dropped := self._list_regions(current) - self._list_regions(wanted)):

@@ -58,7 +58,6 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.iam.entities import CREATED, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.vault import is_in_vault
@@ -384,7 +383,8 @@ class Settings:
 
     def _plan_settings_change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
-        yield from build_setting_commands(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
+        if edits:
+            yield change
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row = self._view.user(user.name)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, InvalidArgument, PermissionDenied, VersionRefused
+from dwd.base.errors import Busy, InvalidArgument, PermissionDenied
 from dwd.base.ids import ID_BITS, NodeId
 from dwd.net.discovery.core.hints import ADDRESS_CHARS_MAX, INCARNATION_MAX, Hint, is_address
 from dwd.net.discovery.core.twins import Claimant, Ruling, judge_newcomer
@@ -139,12 +139,9 @@ class GrpcGossip:
 
     async def _identify(self, node: NodeId, address: str, seconds: float) -> Claimant:
         """Returns the daemon that answers as `node` at `address`. Raises DwError if none does."""
-        try:
-            async with self._channels.once(address, node) as channel:
-                method = wire.AddressesStub(channel).Identify
-                reply = await call(method, pb.IdentifyRequest(), seconds=seconds, mutation=False)
-        except VersionRefused:  # an earlier release, so it is not the daemon that asked
-            return Claimant(instance=0, address=address, incarnation=INCARNATION_MAX, is_committed=True)
+        async with self._channels.once(address, node) as channel:
+            method = wire.AddressesStub(channel).Identify
+            reply = await call(method, pb.IdentifyRequest(), seconds=seconds, mutation=False)
         return _decode_claimant(reply, address)
 
     @asynccontextmanager

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import DwError, VersionRefused
+from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.settings.declaration import AnySetting, Stored
 from dwd.base.settings.keys import split_key
@@ -61,8 +61,6 @@ async def check_on_nodes(
             reported = await _fetch_values_in_use(
                 context, row.node, pb.SettingsInUseRequest(keys=node_keys, catch_up=catch_up)
             )
-        except VersionRefused:
-            status.state, status.why = "unaware", "the node's release is too old to report settings"
         except DwError as error:
             status.state, status.why = "unreachable", f"the node did not respond ({error.code})"
         else:
