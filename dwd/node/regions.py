@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial
 
 from dwd.api.admin.context import RegionContext
-from dwd.api.admin.deleted_keys import share_pages
+from dwd.api.admin.deleted_keys import convert_pages
 from dwd.api.s3.rpc.forwarding import Forwarding
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
@@ -175,7 +175,7 @@ class NodeRegions:
             clock=clock,
             require_confirmed=confirmed,
             is_drop_pending=partial(is_drop_pending, meta, clock),
-            share_records=partial(share_pages, meta, clock, ring),
+            share_records=partial(convert_pages, meta, clock, ring),
         )
         self._rollback = RollbackWatch(
             meta=meta,

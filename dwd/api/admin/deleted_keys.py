@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 import hmac
 from collections.abc import Iterable
-from contextlib import AbstractAsyncContextManager
 from hashlib import sha256
 from typing import TYPE_CHECKING
 
@@ -21,7 +20,6 @@ from dwd.base.errors import Busy, Conflict, Corrupt, NoSpace, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.control.records.table import VERSION as RECORDS_VERSION
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.records import Records
 from dwd.meta.replicated import release_1_4
@@ -40,7 +38,6 @@ DIGESTS_SPARED = 8
 _PAGE_CHARACTERS, _DIGEST_CHARACTERS = 2, 16
 _KIND = "key.deleted"
 _DISABLED = "\ndisabled\n"
-_FORMER = release_1_4.DeletedKeyPages()
 
 _log = structlog.get_logger("dwd.admin")
 
@@ -61,12 +58,12 @@ def _merge_pages(earlier: _Page, later: _Page) -> _Page:
     return _Page(entries=tuple(by_id.values()))
 
 
-PAGES = RecordKind(name=_KIND, shape=_Page, merge=_merge_pages, since=RECORDS_VERSION, former=_FORMER)
+PAGES = RecordKind(name=_KIND, shape=_Page, merge=_merge_pages, former=release_1_4.DeletedKeyPages())
 
 
 class DeletedKeys:
     def __init__(self, context: AdminContext) -> None:
-        self._context, self._view, self._ring = context, context.meta.view, context.keyring()
+        self._ring = context.keyring()
         self._pages = ReplicatedRecords(PAGES, meta=context.meta, clock=context.clock, ring=self._ring)
         self._own_keys = Records(_KIND, _Page, meta=context.meta, clock=context.clock, ring=self._ring)
 
@@ -81,14 +78,9 @@ class DeletedKeys:
         except (Busy, Conflict, Corrupt, NoSpace, VersionRefused) as error:
             _log.warning("cannot remember a deleted key; remove it from cluster files", key=key_id, error=error.message)
 
-    def keep_digest_keys(self, user: str) -> AbstractAsyncContextManager[None]:
-        """Wraps the deletion of a user, so that regions on release 1.4 keep the HMAC keys."""
-        return release_1_4.keep_digest_keys(self._context.meta, self._ring, user, self._context.deadline())
-
     async def _add_entry(self, key_id: str, secret: str, *, revoke: bool) -> None:
-        await self._context.meta.refresh_view(deadline=self._context.deadline())
         page = _choose_page(key_id)
-        key = _FORMER.find_own_key(self._view, self._ring, page) or await self._own_keys.ensure_key("key", _Page())
+        key = await self._own_keys.ensure_key("key", _Page())
         digests = [_compute_digest(key, key_id, secret)] if secret else []
 
         def append(old: _Page | None) -> _Page:
@@ -97,18 +89,16 @@ class DeletedKeys:
         await self._pages.update(f"{page}/{_hash(key.hex())}", append, secret=key)
 
 
-async def share_pages(meta: MetaClient, clock: Clock, ring: Keyring) -> None:
-    """Sends the revocations from before this cluster became a region, and stores those of release 1.4 as records.
+async def convert_pages(meta: MetaClient, clock: Clock, ring: Keyring) -> None:
+    """Adds to the records what only the pages of release 1.4 have. Other regions and their backups then get it.
 
-    Backups then have the revocations of all regions.
+    A page from another region waits until its HMAC key has arrived.
     """
     pages, view = ReplicatedRecords(PAGES, meta=meta, clock=clock, ring=ring), meta.view
     for number in range(16**_PAGE_CHARACTERS):
         for name in PAGES.list_names(view, f"{number:0{_PAGE_CHARACTERS}x}/"):
             record, former = PAGES.read_stored(view, name)
-            if _FORMER.is_unshared(view, name):
-                await pages.update(name, lambda page: page)
-            elif former.open_secret and PAGES.decode(record) != PAGES.decode(PAGES.combine(record, former)):
+            if former.open_secret and PAGES.decode(record) != PAGES.decode(PAGES.combine(record, former)):
                 await pages.copy_to_record(name)
         await asyncio.sleep(0)
 

@@ -8,7 +8,7 @@ from dataclasses import field
 
 from dwd.api.admin import iam, name_reuse
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.deleted_keys import DeletedKeys, is_revoked, require_ordinary_key
+from dwd.api.admin.deleted_keys import DeletedKeys, convert_pages, is_revoked, require_ordinary_key
 from dwd.api.admin.points import KEY_IMPORTS
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -31,6 +31,7 @@ from dwd.meta.core.control.iam.entities import (
     INTERNAL_USERS,
     MINIO_USER,
     NO_NEW_BUCKETS,
+    STS_USER,
     YES,
     Entity,
     build_edit,
@@ -168,8 +169,9 @@ async def delete_user(context: AdminContext, name: str) -> None:
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
             await DeletedKeys(context).add(key, revoke=True)
         await logins.retire_logins(context.meta, context.clock, name)
-    async with DeletedKeys(context).keep_digest_keys(name):
-        await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
+    if name == STS_USER:  # the pages of release 1.4 keep their HMAC keys under this user
+        await convert_pages(context.meta, context.clock, context.keyring())
+    await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 
 
 async def read_user(context: AdminContext, name: str) -> UserView:

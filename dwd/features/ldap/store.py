@@ -25,7 +25,7 @@ from dwd.features.ldap.settings import LdapSettings, check_role_rules, split_rul
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.records import Records
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
-from dwd.objects.iam.directory import DIRECTORY, ORIGIN, SIGN_ON_NAME, Origin, StoredDirectory
+from dwd.objects.iam.directory import DIRECTORY, ORIGIN, SIGN_ON_NAME, Origin, remove_directory, store_directory
 
 REGIONAL_RECORDS = "ldap.regional"
 MOVES_MAX = 200
@@ -186,16 +186,16 @@ class LdapStore:
     async def save(self, settings: LdapSettings, password: str) -> None:
         """Stores validated settings. This region's operator roles stay in force."""
         old = self.find()
-        stored = StoredDirectory(settings=settings.model_dump_json(exclude_defaults=True))
+        text = settings.model_dump_json(exclude_defaults=True)
         if old is None:
             await self._origin.put(DEFAULT, Origin(version=self._meta.version(CONTROL_GROUP)))
-        await self._open_directory().put(DEFAULT, stored, secret=password.encode())
+        await store_directory(self._meta, self._context.clock, self._context.keyring(), text, password)
         if old and old.role_rules:
             await self._put_sign_on(settings, old.role_rules)
 
     async def delete(self, *, by: str) -> None:
         await self.set_role_rules((), by=by)
-        await self._open_directory().remove(DEFAULT)
+        await remove_directory(self._meta, self._context.clock)
         await self._regional.remove(DEFAULT)
         await self._identities.remove(DEFAULT)
         await self._origin.remove(DEFAULT)
@@ -220,9 +220,6 @@ class LdapStore:
 
     def _read_identities(self) -> Identities:
         return IDENTITIES.find(self._meta.view, DEFAULT) or Identities()
-
-    def _open_directory(self) -> ReplicatedRecords[StoredDirectory]:
-        return ReplicatedRecords(DIRECTORY, meta=self._meta, clock=self._context.clock, ring=self._context.keyring())
 
     async def _put_sign_on(self, settings: LdapSettings, rules: Sequence[str]) -> None:
         sign_on = SignOn(issuer=settings.compute_fingerprint(), client_id="", rules=tuple(sorted(set(rules))))

@@ -14,7 +14,7 @@ rolled back. After a failure or cancellation the cluster keeps serving, and a ne
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 from dwd.api.plugins.registry import CATALOGUE
@@ -66,8 +66,11 @@ class Details:
 class FinalizeKind:
     name = FINALIZE
 
-    def __init__(self, context: UpgradeContext, engine: MigrationEngine) -> None:
+    def __init__(
+        self, context: UpgradeContext, engine: MigrationEngine, convert_records: Callable[[], Awaitable[None]]
+    ) -> None:
         self._context, self._store, self._engine = context, context.store, engine
+        self._convert_records = convert_records
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Checks that the cluster can be finalized, and lists the migrations and whether they prevent a rollback."""
@@ -139,6 +142,7 @@ class FinalizeKind:
         try:
             if job.step_name == RAISE:
                 await self._remove_stored_defaults(job)
+                await self._convert_records()
                 await self._engine.activate(job, by=by)
             else:
                 await self._engine.migrate_rows(job, by=by, rows_per_second=pace)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
+from dwd.api.admin.record_conversion import convert_records
 from dwd.api.plugins.access import make_role_error
 from dwd.api.plugins.registry import job_roles
 from dwd.base.errors import InvalidArgument
@@ -49,7 +50,9 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         RollKind(upgrades, findings=service.findings, series=partial(_get_active_series, context)),
         RegionsKind(region_agent(context), RolloutStore(context.meta, context.clock), context.regions.failover),
         RollbackKind(upgrades, RollbackGuard(service.migrations, dr_context(context))),
-        FinalizeKind(upgrades, service.migrations),
+        FinalizeKind(
+            upgrades, service.migrations, lambda: convert_records(context.meta, context.clock, context.keyring())
+        ),
     )
 
 

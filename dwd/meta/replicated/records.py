@@ -16,7 +16,7 @@ from typing import Generic, Protocol, TypeVar
 
 from dwd.base import gates
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation
+from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json, to_json
@@ -59,18 +59,11 @@ class Write:
 
 
 class FormerFormat(Protocol):
-    """The form in which an earlier release stores a kind. It is written first, and is merged into every read."""
-
-    @property
-    def is_required(self) -> bool:
-        """Whether a record counts as deleted without this form, because the earlier release can delete it."""
-        ...
+    """Reads the form in which an earlier release stores a kind. It is merged into every read."""
 
     def list_names(self, view: ControlView, prefix: str, /) -> list[str]: ...
     def read(self, view: ControlView, name: str, /) -> Stored: ...
-    async def write(
-        self, meta: MetaClient, ring: Keyring | None, old: Stored, new: Write, deadline: float, /
-    ) -> None: ...
+    def combine(self, record: Stored, former: Stored, /) -> Stored: ...
 
 
 def keep_latest(_earlier: V, later: V) -> V:
@@ -99,11 +92,9 @@ class RecordKind(Generic[V]):
         return self.decode(stored), stored.open_secret(ring) if stored.open_secret else b""
 
     def list_names(self, view: ControlView, prefix: str = "") -> list[str]:
-        names = set(self.former.list_names(view, prefix) if self.former else ())
-        if not (self.former and self.former.is_required):
-            paths = view.list_record_paths(self.build_path(prefix))
-            names.update(path.removeprefix(self.build_path("")) for path in paths)
-        return sorted(names)
+        """Returns the names under which something is stored, in either format."""
+        names = {path.removeprefix(self.build_path("")) for path in view.list_record_paths(self.build_path(prefix))}
+        return sorted(names.union(self.former.list_names(view, prefix) if self.former else ()))
 
     def build_path(self, name: str) -> str:
         return f"{PREFIX}{self.name}/{name}"
@@ -118,9 +109,7 @@ class RecordKind(Generic[V]):
         return Stored(values=values, revision=row.revision, open_secret=open_secret), former
 
     def combine(self, record: Stored, former: Stored) -> Stored:
-        if self.former and self.former.is_required and not former.values:
-            return Stored()
-        return Stored(values=record.values + former.values, open_secret=former.open_secret or record.open_secret)
+        return self.former.combine(record, former) if self.former else record
 
     def decode(self, stored: Stored) -> V | None:
         values = [from_json(self.shape, value) for value in stored.values]
@@ -153,22 +142,17 @@ class ReplicatedRecords(Generic[V]):
         await retry_on_conflict(self._kind.build_path(name), partial(self._try_update, name, change, secret))
         await self._meta.refresh_view(deadline=self._deadline())
 
-    async def _try_update(self, name: str, change: Callable[[V | None], V | None], secret: bytes | None) -> None:
-        record, former, write = await self._plan_write(name, change, secret)
-        if self._kind.former is None:
-            await self._write_record(record, write)
-            return
-        await self._kind.former.write(self._meta, self._ring, former, write, self._deadline())
-        if self._meta.version(CONTROL_GROUP) >= gates.REPLICATED_RECORDS:
-            try:
-                await self._write_record(record, write)
-            except Conflict:  # the former format has the change, which must not be made twice
-                await retry_on_conflict(self._kind.build_path(name), partial(self.copy_to_record, name))
-
     async def copy_to_record(self, name: str) -> None:
-        """Adds to the record what only its former format has. Raises Conflict after a concurrent write."""
-        record, _, write = await self._plan_write(name, lambda value: value, None)
-        if (record.values, self._open_secret(record)) != ((write.value,), write.secret):  # another writer may copy it
+        """Makes the record alone say what it says together with its former format. Writes only if they differ."""
+        await retry_on_conflict(self._kind.build_path(name), partial(self._try_copy, name))
+
+    async def _try_update(self, name: str, change: Callable[[V | None], V | None], secret: bytes | None) -> None:
+        await self._write_record(*await self._plan_write(name, change, secret))
+
+    async def _try_copy(self, name: str) -> None:
+        record, write = await self._plan_write(name, lambda value: value, None)
+        value = from_json(self._kind.shape, write.value) if write.value else None
+        if (self._kind.decode(record), self._open_secret(record)) != (value, write.secret):
             await self._write_record(record, write)
 
     def _open_secret(self, stored: Stored) -> bytes:
@@ -176,7 +160,7 @@ class ReplicatedRecords(Generic[V]):
 
     async def _plan_write(
         self, name: str, change: Callable[[V | None], V | None], secret: bytes | None
-    ) -> tuple[Stored, Stored, Write]:
+    ) -> tuple[Stored, Write]:
         await self._meta.refresh_view(deadline=self._deadline())
         record, former = self._kind.read_stored(self._meta.view, name)
         old = self._kind.combine(record, former)
@@ -187,7 +171,7 @@ class ReplicatedRecords(Generic[V]):
             raise InvalidArgument("meta.blob_length", message, hint="remove entries that are no longer needed")
         if secret is None:
             secret = self._open_secret(old)
-        return record, former, Write(name=name, value=encoded, secret=secret if encoded else b"")
+        return record, Write(name=name, value=encoded, secret=secret if encoded else b"")
 
     async def _write_record(self, old: Stored, write: Write) -> None:
         path, body, sealed = self._kind.build_path(write.name), write.value and write.value + b"\n", b""

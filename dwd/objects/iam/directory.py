@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
+from dwd.base.limits import CALL_SECONDS
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
-from dwd.meta.core.control.iam.entities import LDAP_LOGIN, LDAP_SUSPENDED, Entity
+from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_LOGIN, LDAP_SUSPENDED, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
-from dwd.meta.replicated.records import RecordKind
-from dwd.meta.replicated.release_1_4 import DirectoryKey
+from dwd.meta.replicated import release_1_4
+from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.meta.view import ControlView
+from dwd.net.keys.keyring import Keyring
 from dwd.objects.iam.sessions import Issued, SessionRequest
 
 SIGN_ON_NAME = "_ldap"
@@ -26,7 +30,7 @@ class StoredDirectory:
     """The JSON of `dwd.features.ldap.settings.LdapSettings`."""
 
 
-DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, former=DirectoryKey())
+DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, former=release_1_4.DirectoryKey())
 
 
 @frozen
@@ -75,7 +79,19 @@ class Directory(Protocol):
 
 
 def has_directory(view: ControlView) -> bool:
-    return bool(DIRECTORY.list_names(view))
+    return view.access_key(LDAP_KEY).key is not None or DIRECTORY.find(view, DEFAULT) is not None
+
+
+async def store_directory(meta: MetaClient, clock: Clock, ring: Keyring, settings: str, password: str) -> None:
+    """Stores the settings and the lookup password in all regions. Both take effect in one step."""
+    await release_1_4.write_directory_key(meta, ring, settings, password, clock.monotonic() + CALL_SECONDS)
+    records = ReplicatedRecords(DIRECTORY, meta=meta, clock=clock, ring=ring)
+    await records.put(DEFAULT, StoredDirectory(settings=settings), secret=password.encode())
+
+
+async def remove_directory(meta: MetaClient, clock: Clock) -> None:
+    await release_1_4.delete_directory_key(meta, clock.monotonic() + CALL_SECONDS)
+    await ReplicatedRecords(DIRECTORY, meta=meta, clock=clock).remove(DEFAULT)
 
 
 def explain_suspension(view: ControlView, user: str) -> str:

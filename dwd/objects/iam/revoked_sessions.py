@@ -10,11 +10,8 @@ import hashlib
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
 from dwd.base.frozen import frozen
-from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import HOUR_SECONDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.iam.entities import STS_USER
-from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.meta.replicated.release_1_4 import SessionAttributes
@@ -35,8 +32,8 @@ class Revocation:
     identity: str
     """A digest of the OIDC identity."""
     until_unix_ms: int
-    keys: tuple[str, ...]
-    """The sealing keys of those sessions."""
+    keys: tuple[str, ...] = ()
+    """Unused, but release 1.5 requires the field."""
 
 
 @frozen
@@ -55,7 +52,6 @@ REVOCATIONS = RecordKind(
 
 async def revoke_sessions(meta: MetaClient, clock: Clock, session: Session) -> None:
     """Revokes this session, and all others that its OIDC identity has obtained so far."""
-    answer = await meta.read(ListAccessKeys(user=STS_USER), deadline=clock.monotonic() + CALL_SECONDS)
     now_ms, identity = clock.unix_ms(), _hash_identity(session)
 
     def add_revocation(old: Revocations | None) -> Revocations:
@@ -64,10 +60,22 @@ async def revoke_sessions(meta: MetaClient, clock: Clock, session: Session) -> N
         if not own and len(recent) >= REVOCATIONS_MAX:
             raise Busy("sts.revocations", "too many people have revoked their credentials today", hint=ASK_ADMIN)
         until_ms = max(now_ms, session.issued_unix_ms, *own)
-        new = Revocation(identity=identity, until_unix_ms=until_ms, keys=tuple(row.access_key for row in answer.keys))
+        new = Revocation(identity=identity, until_unix_ms=until_ms)
         return Revocations(entries=(*(entry for entry in recent if entry.identity != identity), new))
 
     await ReplicatedRecords(REVOCATIONS, meta=meta, clock=clock).update(DEFAULT, add_revocation)
+
+
+async def convert_revocations(meta: MetaClient, clock: Clock) -> None:
+    """Adds to the record the revocations that only the form of release 1.4 has, unless their sessions have expired."""
+    now_ms = clock.unix_ms()
+    recorded, former = (
+        set(_select_recent(REVOCATIONS.decode(stored), now_ms))
+        for stored in REVOCATIONS.read_stored(meta.view, DEFAULT)
+    )
+    if former - recorded:
+        records = ReplicatedRecords(REVOCATIONS, meta=meta, clock=clock)
+        await records.update(DEFAULT, lambda old: Revocations(entries=tuple(_select_recent(old, now_ms))))
 
 
 def is_session_revoked(view: ControlView, session: Session) -> bool:

@@ -80,25 +80,6 @@ async def test_pruned_secret_is_not_restored_after_a_later_revocation(world: Wor
     assert "keys/APP gets back" in notes
 
 
-@pytest.mark.parametrize("step", ["CreateAccessKey", "SetAccessKey"])
-@pytest.mark.parametrize("secret", ["first secret", "rotated secret"])
-async def test_disabled_key_stays_disabled_when_apply_is_interrupted(
-    world: World, secret: str, step: str, monkeypatch
-) -> None:
-    """Until the upgrade is finalized, a key takes several steps."""
-    monkeypatch.setattr(world.context.meta, "version", lambda _: 20)
-    await world.admin("SetAccessKey", id="APP", enabled=False)
-    if secret == "first secret":
-        await apply(world, {})
-    with pytest.raises(ConnectionError):
-        await apply(world, build_keys(secret), crash_before=step)
-    await apply(world, build_keys(secret))
-    assert await read_key(world) == (secret, False)
-    await world.admin("SetAccessKey", id="APP", enabled=True)
-    await apply(world, build_keys(secret))
-    assert await read_key(world) == (secret, True)
-
-
 async def test_disabled_key_stays_disabled_after_its_prune_is_forgotten(world: World, monkeypatch) -> None:
     await world.admin("SetAccessKey", id="APP", enabled=False)
     monkeypatch.setattr("dwd.features.apply.memory.PRUNED_DAYS", -1)
@@ -155,7 +136,7 @@ def test_option_is_refused_while_a_node_could_ignore_it(option: str) -> None:
 async def test_stored_digest_confirms_no_guess(world: World) -> None:
     await world.admin("DeleteAccessKey", id="APP")
     await world.context.meta.refresh_view(deadline=world.context.deadline())
-    stored = b"".join(row.body for row in world.context.meta.view.records("key.deleted/"))
+    stored = b"".join(row.body for row in world.context.meta.view.records("replicated/key.deleted/"))
     assert stored
     assert sha256(b"APP\nfirst secret").hexdigest()[:16] not in stored.decode()
 
@@ -168,5 +149,5 @@ async def test_often_rotated_key_displaces_only_its_own_secrets(world: World, mo
         for number in range(15):
             await world.key(FIRST_USER, id="BUSY", secret=f"secret {number}", replace=number > 0)
     assert "forgot" in str(logs)
-    assert len(world.context.meta.view.records("key.deleted/00")[0].body) < 250 + 60  # the other fields
+    assert len(world.context.meta.view.records("replicated/key.deleted/00")[0].body) < 250 + 60  # the other fields
     assert "stays deleted" in await apply(world, build_keys("first secret"))

@@ -68,7 +68,7 @@ async def test_groups_are_rehearsed_raised_and_walked_and_taken_back() -> None:
     assert (world.versions(), world.etags(), world.upgrade().phase) == ({NEXT}, {"E6"}, Phase.FINALIZED)
     assert [world.cluster.nodes[node].leads(group) for node, group in world.rehearsed] == [False, False]
     raised = [one.group for one in world.cluster.log if one.fence and isinstance(one.command, SetVersion)]
-    assert raised == [0, 1, 2]
+    assert (raised, world.converted_at) == ([0, 1, 2], {NEWEST})
     applied = (await world.engine().survey())[-1]
     assert (applied.state, applied.rows_walked, applied.by, applied.groups_done) == (State.APPLIED, 10, "test", 2)
     assert applied.duration_ms > 0

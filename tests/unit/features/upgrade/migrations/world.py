@@ -53,6 +53,8 @@ class World:
     rehearsed: list[tuple[NodeId, GroupId]] = field(default_factory=list)
     cut: dict[NodeId, set[int]] = field(default_factory=dict)
     """The versions that the groups had when each node cut its logs."""
+    converted_at: set[int] = field(default_factory=set)
+    """The versions that the groups had when the records were converted."""
     cluster: JobCluster = field(init=False)
 
     def start(self, *, shards: int = 2) -> JobCluster:
@@ -107,7 +109,10 @@ class World:
             method=Method.SLOTS,
             switcher=_silent,
         )
-        return FinalizeKind(parts, self.engine(node)), _BackKind(self.engine(node))
+        return FinalizeKind(parts, self.engine(node), self.convert_records), _BackKind(self.engine(node))
+
+    async def convert_records(self) -> None:
+        self.converted_at = self.versions()
 
     def ledgers(self) -> list[Ledger]:
         return [applied_table.read(machine.tx) for machine in self.cluster.machines.values()]
