@@ -15,7 +15,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from statistics import median
 
-from dwd.base import writers
 from perf.harness.cluster import WITHOUT_NUMBER, Cluster, dwctl
 from perf.objects.bench_bulk import write_files
 
@@ -50,8 +49,8 @@ def measure_undo(cluster: Cluster, root: Path, count: int, size: int) -> bool:
 def copy_tree_without_writers(target: Path) -> Path:
     for package in ("dwd", "dwctl"):
         shutil.copytree(TREE / package, target / package)
-    with (target / "dwd/base/writers.py").open("a") as module:
-        module.write(f"\nVERSION = {writers.VERSION + 1_000}\n")
+    with (target / "dwd/objects/attribution.py").open("a") as module:
+        module.write("\nfrom dwd.base.writers import UNKNOWN\nidentify_writer = lambda _caller: UNKNOWN\n")
     return target
 
 

@@ -8,11 +8,13 @@ Hazard: another release may read a record. A stored type may therefore only gain
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import Callable
 from dataclasses import field
 from functools import partial, reduce
 from typing import Generic, Protocol, TypeVar
+from weakref import WeakValueDictionary
 
 from dwd.base import gates
 from dwd.base.clock import Clock
@@ -38,6 +40,8 @@ DEFAULT = "default"
 VALUE_BYTES_MAX = 256 * KIB
 """The concurrent values of several regions must fit into one command."""
 _SECRET_ID_BYTES = 8
+_WRITE_LOCKS = WeakValueDictionary[tuple[MetaClient, str], asyncio.Lock]()
+"""A node writes each record one change at a time, so that a burst of changes does not use up their retries."""
 
 
 @frozen
@@ -139,12 +143,15 @@ class ReplicatedRecords(Generic[V]):
         """
         if self._meta.version(CONTROL_GROUP) < self._kind.since:
             raise version_needed_error(f"storing {self._kind.name}", self._kind.since)
-        await retry_on_conflict(self._kind.build_path(name), partial(self._try_update, name, change, secret))
+        path = self._kind.build_path(name)
+        async with _WRITE_LOCKS.setdefault((self._meta, path), asyncio.Lock()):
+            await retry_on_conflict(path, partial(self._try_update, name, change, secret))
         await self._meta.refresh_view(deadline=self._deadline())
 
     async def copy_to_record(self, name: str) -> None:
         """Makes the record alone say what it says together with its former format. Writes only if they differ."""
         await retry_on_conflict(self._kind.build_path(name), partial(self._try_copy, name))
+        await self._meta.refresh_view(deadline=self._deadline())
 
     async def _try_update(self, name: str, change: Callable[[V | None], V | None], secret: bytes | None) -> None:
         await self._write_record(*await self._plan_write(name, change, secret))

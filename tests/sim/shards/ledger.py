@@ -112,6 +112,6 @@ class Follower:
     async def work(self) -> Progress:
         led = [group for group in self._client.shards() if self._client.leads(group)]
         self._feed.keep(led)
-        more = [await self._feed.send(group, WEBHOOK, RULES) for group in led]
+        more = [await self._feed._send_page(group, WEBHOOK, RULES, {}) for group in led]
         more.append(await self._sender.send(QUEUED, {}, led, [(group, BUCKET) for group in led]))
         return Progress.BUSY if any(more) else Progress.IDLE

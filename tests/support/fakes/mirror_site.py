@@ -14,7 +14,7 @@ from dwd.objects.transfer.core.progress import decode_status
 from dwd.objects.transfer.differences import list_differences
 from dwd.objects.transfer.import_job import ImportKind
 from dwd.objects.transfer.mirror_job import NAME, MirrorKind, read_spec
-from dwd.objects.transfer.mirror_records import MARKS_VERSION, MirrorRecords, read_local_findings
+from dwd.objects.transfer.mirror_records import MirrorRecords, read_local_findings
 from dwd.objects.transfer.mirrors import Mirror
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.solo_job import SoloJob, carry_out
@@ -31,7 +31,7 @@ class RecordMeta:
     """The part of `MetaClient` that stores records. It is also its own view."""
 
     def __init__(self):
-        self.rows, self.active_version, self.live, self.view = {}, MARKS_VERSION, [], self
+        self.rows, self.live, self.view = {}, [], self
 
     async def control(self, command, *, deadline, fence=None):
         existed = self.rows.pop(command.path, None) is not None
@@ -44,9 +44,6 @@ class RecordMeta:
 
     def records(self, prefix):
         return tuple(row for path, row in sorted(self.rows.items()) if path.startswith(prefix))
-
-    def version(self, _group):
-        return self.active_version
 
     def live_jobs(self):
         return [SimpleNamespace(job=job, kind=NAME) for job in self.live]

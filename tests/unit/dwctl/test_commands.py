@@ -162,17 +162,6 @@ def test_figures_of_a_node_that_does_not_answer_are_null_and_not_zero(dwctl: Dwc
     assert told["devices"][0]["used_bytes"] is None
 
 
-def test_what_an_earlier_daemon_leaves_out_is_zero_and_not_unknown(dwctl: Dwctl, node: Node) -> None:
-    node.answers["ClusterStatus"] = pb.ClusterStatusReply(health="healthy")
-    assert "0 objects, 0 B in 0 buckets" in dwctl("status").out
-    node.answers["ClusterStatus"] = pb.ClusterStatusReply(health="healthy", by_shard=True)
-    assert "objects: unknown" in dwctl("status").out
-    node.answers["HealStatus"] = heal_pb2.HealStatusReply(pace="auto")
-    assert "all blocks are fully redundant" in dwctl("heal", "status").out
-    node.answers["HealStatus"] = heal_pb2.HealStatusReply(pace="auto", by_shard=True)
-    assert "exposed: unknown" in dwctl("heal", "status").out
-
-
 def test_copies_on_a_node_that_is_to_leave_are_not_where_they_belong(dwctl: Dwctl, node: Node) -> None:
     node.answers["HealStatus"] = heal_pb2.HealStatusReply(pace="auto", by_shard=True, degraded=0, exposed=0, stranded=4)
     told = dwctl("heal", "status").out

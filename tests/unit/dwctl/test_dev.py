@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -19,7 +18,6 @@ from dwctl.dev.cluster import describe_unplaced_devices
 from dwctl.dev.commands import lock_folder
 from dwctl.dev.layout import (
     DevFolder,
-    Supervision,
     assign_sql_ports,
     daemon_names,
     free_ports,
@@ -303,5 +301,3 @@ def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open
     plan = load_plan(folder)
     write_config(folder, plan, plan.nodes[1])
     assert str(load(folder.config("n2"), {}).listen_addresses["postgres.listen"]) == plan.nodes[1].sql
-    write_config(folder, replace(plan, supervision=Supervision(slots="/slots", release="1.0.0")), plan.nodes[1])
-    assert "[sql]" in folder.config("n2").read_text()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from dwctl.commands.objects import bucket
-from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, heal_pb2, lifecycle_pb2, profiles_pb2
 from tests.support.cli.scripted_node import Node, Ran
@@ -100,7 +100,7 @@ def test_buckets_say_what_their_profile_means_today(dwctl: Dwctl, node: Node) ->
 
 def test_a_bucket_tells_its_promise_and_how_many_blocks_hold_it(dwctl: Dwctl, node: Node) -> None:
     node.answers["ListBuckets"] = admin_pb2.ListBucketsReply(buckets=[admin_pb2.Bucket(name="b", owner="o")])
-    node.answers["ShowQuota"] = VersionRefused("dwctl.earlier_daemon", "an earlier dwd, which does not know this")
+    node.answers["ShowQuota"] = lifecycle_pb2.QuotaInfo()
     node.answers["ExplainProfile"] = WHY
     node.answers["BucketHolding"] = heal_pb2.BucketHoldingReply(
         promised=2,
@@ -119,9 +119,6 @@ def test_a_bucket_tells_its_promise_and_how_many_blocks_hold_it(dwctl: Dwctl, no
     document = dwctl("bucket", "show", "b", "--json").document["holding"]
     assert (document["blocks"], document["holding"]) == (120, 60)
     assert document["less"][2] == {"survives": 1, "blocks": 57}
-    node.answers["BucketHolding"] = VersionRefused("dwctl.earlier_daemon", "an earlier dwd, which does not know this")
-    assert "tolerates the loss" not in dwctl("bucket", "show", "b").out
-    assert dwctl("bucket", "show", "b", "--json").document["holding"] is None
     node.answers["BucketHolding"] = heal_pb2.BucketHoldingReply(promised=2, unknown="nobody knows")
     assert "the number of blocks that meet this is unknown: nobody knows" in dwctl("bucket", "show", "b").out
     document = dwctl("bucket", "show", "b", "--json").document["holding"]

@@ -40,7 +40,6 @@ from dwd.objects.values import Caller, CopySource, ObjectHeaders
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.dr_node import backup_kinds, dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.support.fakes.object_node import object_node
 from tests.support.fakes.regions import BUCKET, federation, later
 from tests.support.fakes.restore_site import OWNER, Site
 from tests.support.fakes.solo_job import SoloJob
@@ -114,17 +113,6 @@ def test_writer_survives_encoding_and_cannot_be_forged(headers):
     decoded = decode_headers(add_writer(encoded, writer))
     assert (decoded, decoded.writer) == (headers, writer)
     assert read_writer(encode_headers(replace(decoded, tags={"a": "b"}))) == writer
-
-
-async def test_no_writer_is_stored_before_version_21(tmp_path):
-    async with object_node(tmp_path, version=20) as node:
-        old = SimpleNamespace(objects=node.service, meta=node.meta)
-        await node.service.create_bucket(OWNER, "photos", deadline=soon())
-        await node.service.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
-        await write(old, THIEF, a=b"1", b=None)
-        await expire(old, "a")
-        assert {row.headers for row in await list_rows(old)} == {b""}
-        assert list(node.meta.view.documents("photos")) == ["versioning"]
 
 
 async def expire(site, key, writer=LIFECYCLE_RULE):

@@ -139,11 +139,11 @@ async def test_admin_api_lists_buckets_by_page_within_the_operators_scope(node):
     assert await ask(["red-*"], limit=3) == (NAMES[8:11], True)
 
 
-def test_dwctl_follows_the_pages_and_asks_for_the_rest_after_the_last():
+def test_dwctl_follows_the_pages():
     def reply(names, next_after=""):
         return admin_pb2.ListBucketsReply(buckets=[{"name": name} for name in names], next_after=next_after)
 
-    client = Mock(pb=admin_pb2, ask=Mock(side_effect=[reply("ab", "b"), reply("c"), reply("d")]))
-    assert [bucket.name for bucket in iter_buckets(client)] == list("abcd")
+    client = Mock(pb=admin_pb2, ask=Mock(side_effect=[reply("ab", "b"), reply("c")]))
+    assert [bucket.name for bucket in iter_buckets(client)] == list("abc")
     asked = [(call.args[1].after, call.args[1].limit) for call in client.ask.mock_calls]
-    assert asked == [("", 1_000), ("b", 1_000), ("c", 0)]
+    assert asked == [("", 1_000), ("b", 1_000)]

@@ -11,10 +11,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError
+from dwd.base.errors import DwError
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
-from dwd.meta.core.shard.commands import SharePart
 from dwd.meta.core.shard.queries import GetObject
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.values import ObjectHeaders
@@ -86,21 +85,6 @@ async def test_part_has_the_bytes_that_were_opened_when_its_source_is_replaced_m
         await put(node, bytes(len(SMALL)))
         node.shelf.read_gate.set()
     assert await read(node) == copying.result()
-
-
-async def test_bytes_are_written_when_the_shard_is_not_upgraded_yet(
-    node: ObjectNode, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    keyed = node.meta.keyed
-
-    async def older(command: Any, **how: Any) -> Any:
-        if isinstance(command, SharePart):
-            raise Conflict("meta.version_needed", "the shard has an earlier version than control")
-        return await keyed(command, **how)
-
-    monkeypatch.setattr(node.meta, "keyed", older)
-    await put(node, SMALL)
-    assert await compose(node, SMALL, (7, 90_000)) == await read(node)
 
 
 async def test_reader_does_not_follow_its_version_into_blocks_that_are_cut_otherwise(

@@ -26,7 +26,7 @@ from dwd.base.settings.keys import split_key
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_time
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
-from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.commands import ControlCommand, SetSetting
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.records import retry_on_conflict
 from dwd.net.middleware.current import guard_change, record_audit_change
@@ -193,7 +193,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (whole, *_build_tier_touch_commands(proposal))
+    commands: tuple[ControlCommand, ...] = (whole, *_build_tier_touch_commands(proposal))
     async with guard_change(proposal):
         receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():

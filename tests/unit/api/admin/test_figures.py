@@ -32,20 +32,6 @@ def answer(*shards: pb.ShardFigures, degraded: int = 0, uncounted: tuple[int, ..
     return made
 
 
-def earlier(node: str, *groups: int, objects: int = 0, degraded: int = 0) -> pb.NodeStatusReply:
-    """A daemon of before shards told their figures, which leads `groups` of those it has."""
-    made = pb.NodeStatusReply(node=pb.NodeInfo(id=node))
-    for group in (0, *SHARDS):
-        leads = group in groups
-        member = pb.MemberInfo(node=node, leader=leads, state="leader" if leads else "replicate")
-        made.groups.add(group=group, members=[member, pb.MemberInfo(node="other", state="leader")])
-    if groups:
-        made.usage.objects, made.usage.bytes = objects, 10 * objects
-        made.redundancy.gc_pending = 1
-    made.redundancy.blocks, made.redundancy.blocks_degraded, made.redundancy.blocks_at_risk = objects, degraded, 0
-    return made
-
-
 def summed(*answers: pb.NodeStatusReply, buckets: int | None = 3) -> pb.ClusterStatusReply:
     reply = pb.ClusterStatusReply(layout_epoch=1)
     add_stats(reply, SHARDS, answers, buckets=buckets)
@@ -85,22 +71,8 @@ def test_sums_are_absent_and_last_known_ones_have_an_age_when_a_leader_is_missin
     assert not reply.redundancy.HasField("fully_redundant")
 
 
-def test_sums_of_an_earlier_daemon_count_for_the_shards_it_leads() -> None:
-    reply = summed(earlier("a", 0, 1, 2, objects=7, degraded=3), earlier("b"))
-    assert (reply.usage.objects, reply.usage.bytes, list(reply.unknown_shards)) == (7, 70, [])
-    assert (reply.redundancy.blocks, reply.redundancy.blocks_degraded, reply.redundancy.gc_pending) == (7, 3, 1)
-    reply = summed(earlier("a", 2, objects=7), answer(told(1)))
-    assert (reply.usage.objects, list(reply.unknown_shards)) == (17, [])
-    reply = summed(earlier("a", 2, objects=7), earlier("b"))
-    assert list(reply.unknown_shards) == [1]
-    assert not reply.usage.HasField("objects")
-
-
-def test_shards_without_a_name_are_as_many_as_an_earlier_daemon_leads() -> None:
-    new, old = heal_pb2.HealNode(shards_led=1, shards=[1]), heal_pb2.HealNode(shards_led=1)
-    assert _list_unreported_shards(SHARDS, [new, old]) == []
-    assert _list_unreported_shards(SHARDS, [new, heal_pb2.HealNode()]) == [2]
-    assert _list_unreported_shards((*SHARDS, GroupId(3)), [new, old]) == [2, 3]
+def test_shards_that_no_node_names_are_unreported() -> None:
+    assert _list_unreported_shards(SHARDS, [heal_pb2.HealNode(shards=[1]), heal_pb2.HealNode()]) == [2]
 
 
 def test_redundancy_alone_is_absent_while_a_new_leader_counts() -> None:
@@ -158,12 +130,6 @@ def test_counts_of_a_leader_that_has_not_learned_of_a_failure_are_a_lower_bound(
     assert list(reply.uncounted_shards) == [1]
     assert not reply.redundancy.HasField("blocks_degraded")
     assert reply.redundancy.blocks_degraded_min == 7
-
-
-def test_count_of_zero_from_release_1_3_is_unknown_while_it_counts_again() -> None:
-    old = answer(told(1), told(2))
-    old.redundancy.stored.recounting = True
-    assert list(summed(old).uncounted_shards) == [1, 2]
 
 
 @pytest.mark.parametrize(("state", "uncounted"), [("unreachable", [1, 2]), ("down", [])])

@@ -18,10 +18,10 @@ from dwd.base.formats.audit.events import Outcome
 from dwd.base.ids import NodeId, Stamp, stamp_from_unix_ms
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
-from dwd.meta.core.control.operators import VERSION
 from dwd.meta.core.control.queries import OperatorsAnswer
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import OperatorRow, Role, Standing
+from dwd.meta.core.versions import NEWEST
 from dwd.net.keys.keyring import new_keyring
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.net.pki.authority import Authority, create_authority, encrypt_authority_key
@@ -44,8 +44,8 @@ class Control:
     rows: dict[str, OperatorRow] = field(default_factory=dict)
     proposed: list[Any] = field(default_factory=list)
     refusal: DwError | None = None
-    active: int = VERSION
-    nodes: tuple[Any, ...] = (SimpleNamespace(version_newest=VERSION - 1),)
+    active: int = NEWEST
+    nodes: tuple[Any, ...] = (SimpleNamespace(version_newest=NEWEST),)
 
     @property
     def view(self) -> Control:
@@ -152,24 +152,6 @@ async def test_operator_whose_certificate_ran_out_is_added_anew(context: Any, co
     assert control.proposed[-1].replace
 
 
-async def test_nothing_is_proposed_that_older_daemons_do_not_know(context: Any, control: Control) -> None:
-    control.active = VERSION - 1
-    with pytest.raises(Conflict) as caught:
-        await added(context, generate_key_and_csr())
-    assert caught.value.code == "meta.version_needed"
-    assert not control.proposed
-
-
-async def test_version_that_all_nodes_know_is_waited_for(context: Any, control: Control) -> None:
-    control.active, control.nodes = VERSION - 1, (SimpleNamespace(version_newest=VERSION),)
-    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
-        adding = group.create_task(added(context, generate_key_and_csr()))
-        await asyncio.sleep(0)
-        assert not control.proposed
-        control.active = VERSION
-    assert adding.result().row.name == "ann"
-
-
 async def test_renewal_is_for_the_key_that_calls(context: Any, control: Control) -> None:
     wanted = generate_key_and_csr()
     peer = caller(await added(context, wanted))
@@ -196,15 +178,11 @@ async def test_issued_operator_keeps_its_role_and_its_former_key_is_replaced(con
         await operators.issue_operator(context, NODE, "nobody", "", generate_key_and_csr().request)
 
 
-async def test_scope_needs_every_node_and_outlives_a_lost_key(context: Any, control: Control) -> None:
+async def test_scope_outlives_a_lost_key(context: Any, control: Control) -> None:
     async def add() -> None:
         request = generate_key_and_csr().request
         await operators.add_operator(context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team-*"])
 
-    with pytest.raises(Conflict, match="does not enforce scopes"):
-        await add()
-    assert not control.rows
-    control.active = scopes.VERSION
     await add()
     key = (await operators.issue_operator(context, NODE, "ann", "", generate_key_and_csr().request)).row.key
 
@@ -271,7 +249,6 @@ def test_role_is_one_of_four() -> None:
 
 
 async def confined(context: Any, wanted: KeyRequest, *buckets: str) -> bytes:
-    context.meta.active = scopes.VERSION
     issued = await operators.add_operator(context, "ann", Role.OPERATOR, wanted.request, added_by="x", buckets=buckets)
     return issued.row.key
 
@@ -357,7 +334,7 @@ async def test_operator_works_without_quorum_and_becomes_ordinary(survivor, stan
 async def test_operator_becomes_ordinary_although_the_recovery_emptied_its_nodes_replica(survivor) -> None:
     peer, control = await survivor.issue("ann"), survivor.control
     control.active = 1
-    control.refresh_view.side_effect = lambda **_: setattr(control, "active", VERSION)
+    control.refresh_view.side_effect = lambda **_: setattr(control, "active", NEWEST)
     await survivor.regain_quorum()
     assert survivor.role_of(peer) is Role.ADMIN
     assert survivor.events[-1].outcome is Outcome.OK
@@ -398,7 +375,7 @@ async def test_what_the_cluster_would_refuse_is_refused_at_once(survivor) -> Non
 
 
 async def test_restricted_operator_does_not_lose_the_restriction(survivor) -> None:
-    request, survivor.control.active = generate_key_and_csr().request, scopes.VERSION
+    request = generate_key_and_csr().request
     await operators.add_operator(survivor.context, "ann", Role.OPERATOR, request, added_by="x", buckets=["team"])
     with pytest.raises(Conflict, match="restricted"):
         await survivor.issue("ann", "")

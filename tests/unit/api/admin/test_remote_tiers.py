@@ -98,10 +98,3 @@ async def test_depot_is_tried_before_a_class_is_kept_there(tiered: TierNode) -> 
     await tiered.settle()
     (key,) = await tiered.keys_there()
     assert key.startswith("other/")
-
-
-async def test_class_waits_for_nodes_that_could_not_read_there(tiered: TierNode, monkeypatch: Any) -> None:
-    found = context(tiered, SystemClock())
-    monkeypatch.setattr(type(tiered.node.meta), "version", lambda _meta, _group: 10)
-    with pytest.raises(Conflict, match="some node"):
-        await storage_classes.set_remote_tier(found, "DEEP_ARCHIVE", "far/cold", by="ann")

@@ -12,14 +12,13 @@ import pytest
 
 from dwd.api.admin import users
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
-from dwd.base.ids import NodeId
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.queries import GetAccessKey
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
-from dwd.net.keys.keyring import new_keyring
 from dwd.runtime.clock import SystemClock
-from tests.support.fakes.meta_nodes import running, soon
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 
 OLD = "u"
 """The user whom the twin begins with, no administrator."""
@@ -27,9 +26,8 @@ OLD = "u"
 
 @pytest.fixture
 async def admin(tmp_path: Path) -> AsyncIterator[Any]:
-    ring = new_keyring()
-    async with running(tmp_path, 1) as nodes:
-        yield SimpleNamespace(clock=SystemClock(), meta=nodes[NodeId(1)].client, keyring=lambda: ring, deadline=soon)
+    async with object_node(tmp_path) as node:
+        yield SimpleNamespace(clock=SystemClock(), meta=node.meta, keyring=lambda: node.ring, deadline=soon)
 
 
 @pytest.mark.parametrize("name", ["", "-a", ".a", "_a", "a b", "a/b", "ü", "a\n", "a" * 65])

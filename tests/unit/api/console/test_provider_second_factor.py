@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.api.admin import iam
 from dwd.api.admin.single_sign_on import SingleSignOn, check_sign_on
-from dwd.base.errors import InvalidArgument, PermissionDenied, SafetyRefused
+from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.validation.second_factors import ensures_second_factor
-from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import ISSUER, Entity
 from tests.support.fakes.iam import admin_context
 from tests.support.fakes.object_node import object_node
@@ -38,8 +36,6 @@ async def test_sign_in_needs_one_of_the_second_factors(tmp_path: Path) -> None:
         for claims in REFUSED:
             with pytest.raises(PermissionDenied, match="the provider reported amr="):
                 await sign_on.sign_in(sign_on.provider("corp"), {"sub": "ann", **claims})
-        with pytest.raises(SafetyRefused, match="second factor from corp"):
-            await RollbackGuard(AsyncMock(), context).way_back(20)
 
 
 @pytest.mark.parametrize(

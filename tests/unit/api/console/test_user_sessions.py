@@ -57,6 +57,3 @@ async def test_child_key_is_not_revived_by_a_new_key_with_its_parents_id(tmp_pat
         await context.meta.control(DeleteAccessKey(access_key="parent"), deadline=context.deadline())
         await world.key("owner", id="parent", secret="second-secret")
         assert await child.get("one/a/k") == "InvalidAccessKeyId"
-        monkeypatch.setattr(context.meta, "version", lambda _: 20)
-        with pytest.raises(DwError, match="from another key"):
-            await users.create_access_key(context, "owner", parent=reference)

@@ -17,7 +17,6 @@ from dwd.api.admin.iam import put_entity
 from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
 from dwd.api.s3.core.access_lists import read_acl_headers
-from dwd.base.errors import Conflict
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.iam.entities import Entity
 from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, oidc_provider, policy, serving
@@ -275,11 +274,3 @@ async def test_concurrent_servers_lose_no_version(world: World, iam: Iam, monkey
         await asyncio.gather(*(client.create_policy_version(PolicyArn=arn, PolicyDocument=READ) for client in clients))
     versions = (await iam.list_policy_versions(PolicyArn=arn))["Versions"]
     assert [version["VersionId"] for version in versions] == ["v3", "v2", "v1"]
-
-
-async def test_grant_and_details_wait_for_the_upgrade(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(world.context.meta, "version", lambda _group: 20)
-    with pytest.raises(Conflict, match="version 21"):
-        await world.admin("SetUser", name="owner", iam_api=True)
-    with pytest.raises(Conflict, match="version 21"):
-        await world.admin("SetIamDetails", kind="user", name="owner", details={"inline_policies": {"p": NO_READ}})

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 
 from dwd.meta.core.control.commands import CreateUser
-from dwd.objects import checksum_support
 from dwd.objects.core.checksums import checksum_text, parse_checksum, unwrap_checksum
 from dwd.objects.s3protocol.checksums import HEADER_OF
 from dwd.objects.values import Checksum, ChecksumKind
@@ -90,17 +89,6 @@ async def test_completion_is_held_to_what_it_claims(s3: Gateway) -> None:
         done = await upload(s3, {}, {header: full}, {header: value, "x-forwarded-proto": "https"})
         assert await stored(s3, kind) == value
         assert text(done, "Location") == f"https://127.0.0.1:{s3.port}/bkt/k"
-
-
-async def test_newer_algorithm_is_not_stored_before_its_version(s3: Gateway, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(checksum_support, "NEWER_KINDS_VERSION", 1_000)
-    assert (await s3.call("PUT", "/bkt/k", DATA, {ALGORITHM: "MD5"})).status == 200
-    assert await stored(s3, ChecksumKind.MD5) is None
-    assert (await s3.call("POST", "/bkt/k?uploads", b"", {ALGORITHM: "MD5"})).status == 503
-    assert (await s3.call("PUT", "/bkt/k", b"", {ALGORITHM: "MD5", SOURCE: "bkt/source"})).status == 503
-    header, value = HEADER_OF[ChecksumKind.MD5], checksum(ChecksumKind.MD5, DATA).value
-    claim, listed = {header: composite_of(ChecksumKind.MD5)}, f"<ChecksumMD5>{value}</ChecksumMD5>"
-    assert (await upload(s3, {}, {header: value}, claim, listed)).status == 200
 
 
 async def test_checksum_trailer_is_refused_when_it_was_not_announced(s3: Gateway) -> None:

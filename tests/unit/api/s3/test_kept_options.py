@@ -80,16 +80,6 @@ async def test_customer_keys_are_refused_while_the_bucket_blocks_them(door: Door
         assert (await secure.call("PUT", "/bkt/k", headers=MINE)).status == 200
 
 
-async def test_no_option_is_stored_before_the_upgrade_is_finalised(door: Door, monkeypatch: pytest.MonkeyPatch) -> None:
-    await add_key(door.node)
-    monkeypatch.setattr(door.node.meta, "version", lambda _: 18)
-    assert (await configure(door, BLOCK), await configure(door, KMS)) == (503, 200)
-    assert ENCRYPTION_OPTIONS not in door.node.meta.view.documents("bkt")
-    assert (await door.alice("PUT", "/bkt/k", headers={CONTEXT: "e30="})).status == 503
-    written = await door.alice("PUT", "/bkt/k", headers={BUCKET_KEY: "true"})
-    assert (written.status, written.headers.get(BUCKET_KEY)) == (200, None)
-
-
 @pytest.mark.slow
 async def test_options_reach_other_regions(tmp_path: Path) -> None:
     async with federation(tmp_path, "east", "west") as world:

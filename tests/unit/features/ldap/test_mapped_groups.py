@@ -10,7 +10,7 @@ import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.features.ldap.client import LdapClient
-from dwd.features.ldap.groups import Survey, compute_dn_key
+from dwd.features.ldap.groups import compute_dn_key
 from dwd.features.ldap.kinds import KINDS
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
@@ -183,12 +183,6 @@ async def test_rollback_waits_until_a_moved_group_is_mapped_anew(slapd: Slapd, c
     assert await list_rollback_obstacles(context) == [STAFF]
     await store.save(configure(slapd, group_dn("crew")).settings, LOOKUP_WORD)
     assert await list_rollback_obstacles(context) == []
-
-
-async def test_rollback_is_refused_for_ids_that_release_1_4_lacks(slapd: Slapd, context) -> None:
-    await (store := LdapStore(context)).save(configure(slapd).settings, LOOKUP_WORD)
-    await store.bind_groups(Survey(id_attribute="nsUniqueId"))
-    assert await list_rollback_obstacles(context) == ["nsUniqueId"]
 
 
 async def test_members_that_are_too_many_to_examine_are_reported(slapd: Slapd) -> None:

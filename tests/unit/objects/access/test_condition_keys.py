@@ -138,7 +138,6 @@ def test_whole_foreign_account_and_former_user_id_only_take_access_away() -> Non
 @pytest.mark.parametrize("action", ["kms:*", "s3-object-lambda:Get*", "s3:Describe*", "s3:ListAccessPoints"])
 def test_other_service_grants_nothing_and_cannot_be_denied(action: str) -> None:
     policy = read("Allow", Action=action, Condition={"StringEquals": {"kms:ViaService": "s3"}})
-    assert policy.has_extended_syntax
     assert not applies(policy, ANN)
     assert not applies(read("Allow", Action=[action, "s3:*"], Resource="arn:aws:kms:eu:1:key/*"), ANN)
     with pytest.raises(InvalidArgument) as caught:

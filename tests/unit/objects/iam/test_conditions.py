@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
-from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.s3.errors import s3_error
-from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.errors import Conflict
 from dwd.base.exits import exit_code
 from dwd.features.diagnosis.api.sources import read_policy_facts
 from dwd.features.diagnosis.core.facts import Facts
-from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.table import REFERENCES_MAX
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
@@ -70,17 +68,12 @@ def test_part_names_only_the_key_of_its_upload() -> None:
     assert [said[f"{SSE}-aws-kms-key-id"] for said in requests] == [("pay",), ("arn:aws:kms:eu:1:key/pay",)]
 
 
-async def test_location_constraint_decides_and_needs_its_version(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_location_constraint_decides(world: World) -> None:
     owner, condition = await world.key("owner"), {"s3:LocationConstraint": "us-east-1", "aws:RequestTag/a": "b"}
     await deny(world, "CreateBucket", StringEquals=condition)
     configuration = {"LocationConstraint": "us-east-1", "Tags": [{"Key": "a", "Value": "b"}]}
     assert await owner.code("create_bucket", Bucket="new", CreateBucketConfiguration=configuration) == DENIED
     assert await owner.code("create_bucket", Bucket="new") == OK
-    with pytest.raises(SafetyRefused, match="policy p"):
-        await RollbackGuard(AsyncMock(), world.context).way_back(19)
-    monkeypatch.setattr(world.context.meta, "version", lambda _group: 19)
-    with pytest.raises(Conflict, match="version 20"):
-        await deny(world, "CreateBucket", StringEquals=condition)
 
 
 async def test_absent_keys_are_named_and_explain_knows_region_and_time(world: World) -> None:

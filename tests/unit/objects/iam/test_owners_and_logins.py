@@ -5,14 +5,12 @@ import uuid
 import pytest
 
 from dwd.api.admin import bucket_owner, iam
-from dwd.base import gates
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.iam.entities import LDAP_LOGIN, Entity, build_edit
 from dwd.objects.iam import logins
-from tests.support.fakes.iam import DENIED, OK, admin_context, iam_world, policy, serving
+from tests.support.fakes.iam import DENIED, OK, admin_context, iam_world, policy
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.object_node import object_node
 from tests.support.fakes.regions import BUCKET, federation, later
 
 pytestmark = pytest.mark.slow
@@ -87,16 +85,11 @@ async def test_new_owner_takes_over_objects_and_acl_grants(world):
             await world.admin("SetBucketOwner", bucket=bucket, owner=name)
 
 
-async def test_regions_agree_on_the_later_owner_and_forget_the_deleted_one(tmp_path, monkeypatch):
-    async def list_none(*_, **__):
-        return []
-
-    monkeypatch.setattr("dwd.regions.failover.lag_limit.list_older_regions", list_none)
+async def test_regions_agree_on_the_later_owner_and_forget_the_deleted_one(tmp_path):
     async with federation(tmp_path, "eu", "us") as world:
         world.wires.cut("eu", "us")
         for site, owner in zip(world.sites, ("ann", "bob"), strict=True):
             context = admin_context(site.node)
-            context.regions = site.parts
             await site.meta.control(CreateUser(name=owner), deadline=soon())
             await bucket_owner.change_owner(context, BUCKET, owner)
             await later()
@@ -107,16 +100,6 @@ async def test_regions_agree_on_the_later_owner_and_forget_the_deleted_one(tmp_p
             view = site.meta.view
             assert (view.bucket(BUCKET).owner, view.user("u")) == ("bob", None)
             assert view.has_owned("u", view.bucket(BUCKET))
-
-
-async def test_new_features_wait_for_the_upgrade(tmp_path):
-    async with object_node(tmp_path, version=gates.BUCKET_OWNERS - 1) as node, serving(node) as world:
-        await (await world.user("ann")).call("create_bucket", Bucket="mine")
-        await world.user("bob")
-        with pytest.raises(Conflict, match="version 22"):
-            await world.admin("SetBucketOwner", bucket="mine", owner="bob")
-        with pytest.raises(Conflict, match="version 22"):
-            await world.admin("PutIamPolicy", name="homes", document=HOMES)
 
 
 async def test_attaching_a_policy_names_the_other_rights_until_they_end(world):

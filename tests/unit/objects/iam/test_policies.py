@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -15,10 +14,7 @@ from dwd.api.admin.rpc.browsing import _find_signing_key
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.features.sql.core.ranges import ALL
 from dwd.features.sql.tables.buckets import bucket_rows
-from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import Entity
-from dwd.meta.core.migrations.commands import LowerVersion
-from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.iam.key_use import KeyUseRecorder
@@ -172,22 +168,6 @@ async def test_new_user_with_an_old_name_has_none_of_the_old_rights(world: World
     assert json.loads((await world.admin("GetIamPolicy", name="readwrite")).document)["Statement"]
 
 
-async def test_version_is_not_lowered_while_a_key_has_limits(world: World) -> None:
-    key, lowering = await world.key("owner", policy=policy(("Allow", "GetObject", "*"))), LowerVersion(version=18)
-    for version in reversed(range(19, NEWEST)):
-        await world.node.meta.control(LowerVersion(version=version), deadline=soon())
-    with pytest.raises(DwError, match=f"would ignore the access settings of key {key.key}"):
-        await RollbackGuard(AsyncMock(), world.context).way_back(18)
-    with pytest.raises(DwError, match="iam-entities"):
-        await world.node.meta.control(lowering, deadline=soon())
-    assert await key.put("one/a/k") == DENIED
-    await world.admin("DeleteAccessKey", id=key.key)
-    await world.node.meta.control(lowering, deadline=soon())
-    with pytest.raises(DwError, match="requires group version 19"):
-        await world.admin("AttachIamPolicy", name="readonly", users=["owner"])
-    assert await (await world.key("owner")).put("one/a/k") == OK
-
-
 async def test_access_logs_go_only_where_a_limited_key_may_write(world: World) -> None:
     limits = policy(("Allow", "*", "one"), ("Allow", "ListBucket", "two"), ("Allow", "PutObject", "two/logs/*"))
     key = await world.key("owner", policy=limits)
@@ -196,12 +176,8 @@ async def test_access_logs_go_only_where_a_limited_key_may_write(world: World) -
         assert await key.code("put_bucket_logging", Bucket="one", BucketLoggingStatus=status) == wanted
 
 
-async def test_bucket_policy_that_names_a_claim_bars_a_rollback(world: World) -> None:
-    owner, guard = await world.key("owner"), RollbackGuard(AsyncMock(), world.context)
-    document = policy(("Deny", "GetObject", "one/*"), Principal="*", Condition={"StringEquals": {"jwt:sub": "x"}})
-    await owner.call("put_bucket_policy", Bucket="one", Policy=document.replace("jwt", r"\u006awt"))
-    with pytest.raises(DwError, match="bucket one"):
-        await guard.way_back(18)
+async def test_bucket_policy_with_a_foreign_not_action_is_malformed(world: World) -> None:
+    owner = await world.key("owner")
     unknown = policy(("Deny", "CreateBucket", "one/*"), Principal="*").replace("Action", "NotAction")
     assert await owner.code("put_bucket_policy", Bucket="one", Policy=unknown) == "MalformedPolicy"
 

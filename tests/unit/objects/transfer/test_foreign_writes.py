@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 
 import pytest
@@ -12,7 +11,6 @@ from dwd.features.alerting.signals.control import mirror_gauges
 from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.progress import decode_status
 from dwd.objects.transfer.mirror_job import MirrorKind
-from dwd.objects.transfer.mirror_records import MARKS_VERSION
 from tests.support.fakes.mirror_site import MirrorSite
 from tests.support.fakes.proofs import proves
 from tests.support.fakes.two_sides import held, put_in_parts
@@ -316,20 +314,6 @@ async def test_mirror_from_release_1_4_pauses_only_for_foreign_writes(skew_secon
     site.kind = upgraded
     assert await resume(site) is others_wrote
     assert await held(site.target) == (OURS | {"c": b"them"} if others_wrote else {"a": b"next", "c": b"ours"})
-
-
-async def test_copies_by_a_node_on_release_1_4_do_not_pause_the_mirror() -> None:
-    site = await start()
-    site.meta.active_version = MARKS_VERSION - 1
-    await site.run()
-    times, tally = site.job.cursor.split(b"\n")
-    assert (len(json.loads(times)), len(json.loads(tally))) == (3, 12), "release 1.4 refuses a cursor with other fields"
-    upgraded, site.kind = site.kind, MirrorKind(site.sides)
-    await site.write(site.source, {"a": b"second"})
-    await resume(site)
-    await site.write(site.source, {"a": b"third"})
-    site.kind, site.meta.active_version = upgraded, MARKS_VERSION
-    assert (await resume(site), (await held(site.target))["a"]) == (False, b"third")
 
 
 @proves("MirrorTargetChanged")

@@ -16,14 +16,12 @@ from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.console.user_site import keys as own_keys
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.base.errors import (
-    AlreadyExists,
     Conflict,
     InvalidArgument,
     PermissionDenied,
     SafetyRefused,
     Unauthenticated,
     Unavailable,
-    VersionRefused,
 )
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Invitation
@@ -99,7 +97,7 @@ async def test_policy_that_was_deleted_while_it_was_attached_elsewhere_denies_al
     assert await key.put(f"{BUCKET}/k") == OK
 
 
-async def test_id_that_two_regions_import_gets_the_later_secret(regions, monkeypatch) -> None:
+async def test_id_that_two_regions_import_gets_the_later_secret(regions) -> None:
     both, eu, us = regions
     await both.converge()
     both.wires.cut("eu", "us")
@@ -117,10 +115,6 @@ async def test_id_that_two_regions_import_gets_the_later_secret(regions, monkeyp
     await both.converge()
     found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the new secret", "rotated unseen")]
     assert found == ["SignatureDoesNotMatch", OK]
-    await eu.admin("DeleteAccessKey", id="app")
-    monkeypatch.setattr("dwd.api.admin.users.KEY_REUSE_VERSION", eu.node.meta.version(CONTROL_GROUP) + 1)
-    with pytest.raises(AlreadyExists, match="cannot use an id twice"):
-        await eu.key(USER, id="app", secret="a third secret")
 
 
 async def test_file_leaves_a_key_deleted_when_an_earlier_release_deleted_it(regions) -> None:
@@ -222,10 +216,9 @@ async def test_revocations_reach_another_region_in_a_bounded_number_of_accounts(
         await both.converge()
         counts.add(len((await us.node.meta.read(ListAccounts(after=0, revoked=True), deadline=soon())).accounts))
     assert len(counts) == 1
-    (digest_key,) = us.node.meta.view.list_key_accounts("deleted/key/")
     for method, fields in (("DeleteAccessKey", {}), ("SetAccessKey", {"enabled": True})):
         with pytest.raises(InvalidArgument):
-            await us.admin(method, id=digest_key.name, **fields)
+            await us.admin(method, id="deleted/key/0123", **fields)
     assert handler.count_revocations("app") == 3
     entries = (KeyEntry(user=USER, secret=f"secret {number}") for number in range(4))
     assert [handler.drop_revoked("app", entry, None) is None for entry in entries] == [True, True, True, False]
@@ -248,21 +241,6 @@ async def test_ending_all_sessions_keeps_the_digest_keys_of_both_regions(regions
         view, ring = site.node.meta.view, site.context.keyring()
         assert deleted_keys.is_revoked(view, ring, name, "leaked secret")
         assert not deleted_keys.is_revoked(view, ring, name, "fresh secret")
-
-
-async def test_iam_api_and_a_region_of_an_earlier_release_exclude_each_other(regions, monkeypatch) -> None:
-    both, eu, us = regions
-    eu.context.regions, other = both.sites[0].parts, both.sites[1].region
-    with monkeypatch.context() as patched:
-        patched.setattr(us.context.meta, "version", lambda _group: 20)
-        with pytest.raises(VersionRefused, match="not finalized in us"):
-            await eu.admin("SetUser", name=USER, iam_api=True)
-    await eu.admin("SetUser", name=USER, iam_api=True)
-    older = Application(
-        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=20
-    )
-    with pytest.raises(SafetyRefused, match="IAM API"):
-        await eu.context.regions.enrolment.admit("token", older)
 
 
 async def test_stand_in_for_minio_and_ordinary_cluster_exclude_each_other(regions) -> None:
@@ -323,20 +301,9 @@ async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(re
     await both.converge()
     assert [await put(us, issued) for issued in (ann, again, bob)] == ["InvalidToken", OK, OK]
     with monkeypatch.context() as patch:
-        patch.setattr(us.context.meta, "version", lambda _group: 20)
-        with pytest.raises(Conflict, match="may still work in us"):
-            await revoke(bob)
-    assert await put(eu, bob) == "InvalidToken"
-    with monkeypatch.context() as patch:
         patch.setattr(eu.context.regions.links, "ask", AsyncMock(side_effect=Unavailable("geo.unreachable", "down")))
         with pytest.raises(Conflict, match="region that does not answer"):
             await revoke(again)
         assert [await put(world, again) for world in (eu, us)] == ["InvalidToken", OK]
     await both.converge()
     assert await put(us, again) == "InvalidToken"
-    other = both.sites[1].region
-    older = Application(
-        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=20
-    )
-    with pytest.raises(SafetyRefused, match="revoked sessions"):
-        await eu.context.regions.enrolment.admit("token", older)

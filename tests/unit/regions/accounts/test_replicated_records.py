@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -16,7 +17,7 @@ from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_USER
 from dwd.meta.records import UPDATE_ATTEMPTS
 from dwd.meta.replicated.records import DEFAULT, VALUE_BYTES_MAX, RecordKind, ReplicatedRecords
 from dwd.objects.iam import revoked_sessions
-from dwd.objects.iam.directory import DIRECTORY, StoredDirectory, has_directory
+from dwd.objects.iam.directory import DIRECTORY, StoredDirectory, has_directory, remove_directory, store_directory
 from dwd.objects.iam.issuer import ensure_sealing_key
 from dwd.regions.accounts import receiver, sender
 from tests.support.fakes.dr_node import dr_node
@@ -24,6 +25,7 @@ from tests.support.fakes.iam import serving
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.regions import CLOCK, clusters, federation, later
+from tests.support.fakes.release_1_4 import LEAKED, revoke_key_as_release_1_4
 from tests.support.fakes.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -114,19 +116,6 @@ async def test_region_that_finalizes_later_fetches_the_records_and_their_secrets
         assert await read(LATEST, us) == (Letters("a"), b"secret")
 
 
-@pytest.mark.usefixtures("_old_us")
-async def test_directory_follows_the_changes_of_a_region_on_the_earlier_version(tmp_path):
-    async with federation(tmp_path, "eu", "us") as world:
-        eu, us = (site.node for site in world.sites)
-        for source, target, text in ((eu, us, "first"), (us, eu, "second")):
-            await writer(DIRECTORY, source).put(DEFAULT, StoredDirectory(settings=text), secret=text.encode())
-            await world.converge()
-            assert await read(DIRECTORY, target) == (StoredDirectory(settings=text), text.encode())
-        await writer(DIRECTORY, us).remove(DEFAULT)
-        await world.converge()
-        assert (await read(DIRECTORY, eu), has_directory(eu.meta.view)) == ((None, b""), False)
-
-
 async def test_concurrent_revocations_are_all_in_the_record_and_count_once(tmp_path, monkeypatch):
     monkeypatch.setattr(deleted_keys, "_choose_page", lambda _: "00")
     names = [f"key{number}" for number in range(6)]
@@ -141,27 +130,35 @@ async def test_concurrent_revocations_are_all_in_the_record_and_count_once(tmp_p
             assert not deleted_keys.is_revoked(node.meta.view, node.ring, name, "other secret")
 
 
-@pytest.mark.usefixtures("_old_us")
-async def test_revocations_from_before_joining_are_sent_and_those_of_an_earlier_version_become_records(tmp_path):
+async def test_revocations_from_before_joining_are_sent_even_if_release_1_4_stored_them(tmp_path):
     async with clusters(tmp_path, "eu", "us") as world:
         eu, us = (site.node for site in world.sites)
         async with serving(eu) as first, serving(us) as second:
-            await first.key("u", id="early", secret="leaked secret")
-            await first.admin("DeleteAccessKey", id="early")
-            await world.federate()
-            await until(lambda: deleted_keys.was_deleted(us.meta.view, "early"), "the earlier revocation")
-            await second.key("u", id="late", secret="leaked secret")
-            await second.admin("DeleteAccessKey", id="late")
-            only_records = replace(deleted_keys.PAGES, former=None)
-            await until(lambda: len(only_records.list_names(eu.meta.view)) == 2, "a record for the other region's page")
+            await revoke_key_as_release_1_4(first, "old")
+            await second.key("u", id="new", secret=LEAKED)
+            await second.admin("DeleteAccessKey", id="new")
+        await world.federate()
+        for node, key_id in ((us, "old"), (eu, "new")):
+            await until(partial(deleted_keys.was_deleted, node.meta.view, key_id), "the other region's revocation")
+            found = [deleted_keys.is_revoked(node.meta.view, node.ring, key_id, text) for text in (LEAKED, "other")]
+            assert found == [True, False]
+
+
+async def test_directory_follows_the_changes_of_another_region(tmp_path):
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = (site.node for site in world.sites)
+        for source, target, text in ((eu, us, "first"), (us, eu, "second")):
+            await store_directory(source.meta, CLOCK, source.ring, text, text)
             await world.converge()
-            names = only_records.list_names(eu.meta.view)
-            assert all(only_records.find_with_secret(eu.meta.view, eu.ring, name)[1] for name in names)
+            assert await read(DIRECTORY, target) == (StoredDirectory(settings=text), text.encode())
+        await remove_directory(us.meta, CLOCK)
+        await world.converge()
+        assert (await read(DIRECTORY, eu), has_directory(eu.meta.view)) == ((None, b""), False)
 
 
 async def test_no_command_lists_or_changes_what_is_kept_for_the_earlier_release(tmp_path):
     async with object_node(tmp_path) as node, serving(node) as world:
-        await writer(DIRECTORY, node).put(DEFAULT, StoredDirectory(settings="{}"), secret=b"password")
+        await store_directory(node.meta, CLOCK, node.ring, "{}", "password")
         assert LDAP_USER not in str(await world.admin("ListUsers"))
         for method, fields in (
             ("GetUser", {"name": LDAP_USER}),

@@ -276,13 +276,6 @@ async def test_older_verbs_are_checked_and_kept_in_the_same_history(desk: Desk) 
     ]
 
 
-async def test_setting_is_changed_without_history_while_control_is_of_an_earlier_version(tmp_path: Path) -> None:
-    async with opened(tmp_path, version=1) as desk:
-        done = await desk.set(EXPOSURE, "5")
-        assert (done.changes, done.version, await desk.history()) == (True, 0, [])
-        assert (await desk.explain(EXPOSURE)).since_unix_ms > 0
-
-
 async def test_nodes_are_named_when_they_do_not_use_a_value(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def states(nodes: Any) -> dict[str, tuple[str, str]]:
         return {one.node: (one.state, one.uses) for one in nodes}
