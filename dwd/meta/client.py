@@ -14,12 +14,11 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar, get_args
 
-from dwd.base import gates
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
 from dwd.base.notifications import KIND as NOTIFICATION
-from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
+from dwd.base.notifications import RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.backlog_counter import BacklogCounter, ShardLag
 from dwd.meta.core.apply import Checkpoint, Envelope
@@ -312,8 +311,6 @@ class MetaClient:
     async def _send_notification_rules(self, bucket: str, deadline: float) -> None:
         """Gives the bucket's shards the notification rules that the control group has now."""
         await self.refresh_view(deadline=deadline)
-        if self.version(CONTROL_GROUP) < OUTBOX_VERSION:
-            return
         revision = self.view.log_index()
         row, stored = self.view.bucket(bucket), self.view.document(bucket, NOTIFICATION)
         owner, rules = (row.owner, stored.document) if row and stored else ("", b"")
@@ -396,7 +393,7 @@ class MetaClient:
         self._router.close()
 
     async def _mark_for_trash(self, group: GroupId, command: object, deadline: float) -> int:
-        if not isinstance(command, Removing) or self.version(CONTROL_GROUP) < gates.TRASH:
+        if not isinstance(command, Removing):
             return 0
         row, epoch = self.view.bucket(command.bucket), getattr(command, "bucket_epoch", 0)
         if row is None or row.epoch < epoch:  # the bucket may be a new one

@@ -23,7 +23,7 @@ async def next_page(
 ) -> tuple[ObjectColumns, ScanObjects | None]:
     """Returns a page, which may be empty, and the query for the next page.
 
-    Raises whatever `MetaClient` raises, or VersionRefused if an older release served the query.
+    Raises whatever `MetaClient` raises.
     """
     return await meta.retry_on_wrong_shard(lambda: _read_page(meta, query, deadline), deadline=deadline)
 

@@ -17,7 +17,7 @@ from dwd.meta.view import ControlView
 
 LISTENERS, OUTBOUND, INBOUND = "region-listeners", "region-routes-out", "region-routes-in"
 UNIDENTIFIED = NodeId(0)
-"""Stands for a node of release 1.4, which answers but does not say who it is."""
+"""Stands for a node that is not known, because it has not said who it is, or no region has reported it."""
 
 
 @frozen
@@ -57,7 +57,7 @@ class InboundRoutes:
 
 
 def read_listeners(view: ControlView) -> dict[NodeId, str]:
-    """Returns each node's listener address, which is empty if it has none. A node of release 1.4 is missing."""
+    """Returns each node's listener address, which is empty if it has none. A node may not have stored it yet."""
     rows = {row.node: view.find_record(f"{LISTENERS}/{hex_id(row.node)}") for row in view.topology().nodes}
     return {node: from_json(Listener, row.body).address for node, row in rows.items() if row}
 

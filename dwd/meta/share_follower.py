@@ -18,10 +18,9 @@ from contextlib import asynccontextmanager
 from itertools import islice
 from typing import Generic, Protocol, TypeVar
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import GroupId
 from dwd.base.regions import Region
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.ranges import LAST
@@ -43,8 +42,6 @@ class Shards(Protocol):
     """The part of `MetaClient` that a follower uses."""
 
     view: ControlView
-
-    def version(self, group: GroupId) -> int: ...
 
     async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
@@ -88,13 +85,10 @@ class ShareFollower:
 
     async def poll(self, *, deadline: float) -> None:
         """Finds out what has changed in the shard and in this node's copy of the control group."""
-        if self._meta.version(CONTROL_GROUP) < gates.CHANGED_SHARES:
-            self.repeat_all()
-        else:
-            changes = await self._meta.read_group(self._group, self._since, deadline=deadline)
-            self._since = ListChangedShares(index=changes.index, stamp=changes.stamp)
-            self.repeat(changes.buckets)
-            self._is_scan_due |= not changes.is_complete
+        changes = await self._meta.read_group(self._group, self._since, deadline=deadline)
+        self._since = ListChangedShares(index=changes.index, stamp=changes.stamp)
+        self.repeat(changes.buckets)
+        self._is_scan_due |= not changes.is_complete
         self.poll_control()
 
     def poll_control(self) -> None:

@@ -8,7 +8,6 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
 from dwd.api.admin.recoveries import explain_unchecked_map
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.features.audit.recording import metrics
@@ -48,11 +47,6 @@ MACHINE_THREADS = 8
 """The number of threads that the state machines of all Raft groups share."""
 SNAPSHOT_THREADS = 8
 """The threads that send and receive snapshots, more than there can be transfers. They start on first use."""
-RELAY_VERSION = gates.RAFT_RELAYS
-"""The state machine version that enables Raft relays, which are members that forward the log to learners.
-
-A Raft group reaches this version only once every node supports relays.
-"""
 SUSPECT_SECONDS = 2.0
 
 
@@ -241,7 +235,6 @@ def _build_options(node_context: NodeContext) -> HostOptions:
         lease_reads=raft.lease_reads,
         relay_above=raft.relay_above,
         relay_fan_out=raft.relay_fan_out,
-        relay_version=RELAY_VERSION,
         hibernate_seconds=raft.hibernate_seconds,
         hand_over_seconds=raft.hand_over_seconds,
         slow_sync_seconds=raft.slow_sync_ms / 1000,

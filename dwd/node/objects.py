@@ -9,7 +9,6 @@ import structlog
 
 from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.blocks.placement.goals import policy_of
@@ -47,7 +46,7 @@ def make_block_store(
         row, stored = meta.view.bucket(name), meta.view.topology()
         if row is None:
             return Permission.FORBIDDEN
-        return judge_one_node_writes(name, policy_of(row, stored), stored, meta.version(CONTROL_GROUP))
+        return judge_one_node_writes(name, policy_of(row, stored), stored)
 
     return ErasureBlockStore(
         topology=topology,

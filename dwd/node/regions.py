@@ -39,12 +39,11 @@ from dwd.regions.failover.catch_up import CatchUp
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.isolation import Isolation, get_isolation_policy
-from dwd.regions.failover.lag_limit import list_older_regions, serve_active_version
 from dwd.regions.failover.loss_counter import LossCounter
+from dwd.regions.failover.peer_versions import VersionedLinks, serve_active_version
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
-from dwd.regions.membership.admission import APPLY_AS_MINIO, APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import ConfigGossip
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.enrolment import Enrolment
@@ -220,9 +219,10 @@ class NodeRegions:
         )
         async with AsyncExitStack() as stack:
             stack.push_async_callback(links.close)
+            versioned = VersionedLinks(links, node_context.clock)
             regions = cls(
                 cluster=node_context.identity.cluster_id,
-                links=links,
+                links=versioned,
                 objects=objects,
                 ring=node_context.keyring,
                 rng=node_context.rng,
@@ -230,11 +230,12 @@ class NodeRegions:
                 workers=workers,
             )
             stack.callback(OPEN.watch(lambda: regions._resolver.open_records))
+            regions.context.failover.prober.is_outdated = versioned.is_outdated
             regions.forwarding = Forwarding(links, view.federation)
             sender, call = regions.context.sender, partial(call_delegate, network.channels)
             sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
             serve_delegation(network.server, sender.send_for_leader)
-            _serve_join_requests(links, regions.context.enrolment)
+            links.serve_join_requests(regions.context.enrolment.admit)
             network.certificate.add_listener(links)
             regions._routes = RouteFinder(
                 node=node_context.identity.node_id, meta=objects.meta, links=links, clock=objects.clock
@@ -447,10 +448,3 @@ def serve_strong_buckets(
 
 def _is_paused(workers: WorkerRunner, name: str) -> bool:
     return any(worker.name == name and worker.state is WorkerState.PAUSED for worker in workers.snapshot())
-
-
-def _serve_join_requests(links: GrpcLinks, enrolment: Enrolment) -> None:
-    list_older = partial(list_older_regions, enrolment.meta, links)
-    links.serve_join_requests(enrolment.admit)
-    links.serve_join_method(APPLY_AS_MINIO, enrolment.admit)
-    links.serve_join_method(APPLY_WITH_IAM, partial(enrolment.admit_with_iam, list_older))

@@ -27,8 +27,6 @@ class HostOptions:
 
     Relays are used only in groups that are larger than `relay_above` (`dwd.raft.core.relay`).
     """
-    relay_version: int = 0
-    """The first state machine version at which all members support relays."""
     hibernate_seconds: float = 15.0
     """How long a group must be idle before it hibernates (stops its heartbeats). 0 disables hibernation."""
     always_awake: frozenset[GroupId] = frozenset({CONTROL_GROUP})

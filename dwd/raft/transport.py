@@ -112,8 +112,8 @@ class SnapshotRequest:
     `SnapshotHeader` selects that exact copy. NotFound then means that the copy is gone, and the download must start
     over.
 
-    A `ranged` request asks for the pages in [offset, offset + length) that differ from `page_hashes`. Length 0 asks
-    only for the header. Other requests, as sent by older releases, ask for everything from `offset` onward.
+    The request asks for the pages in [offset, offset + length) that differ from `page_hashes`. Length 0 asks only for
+    the header.
     """
 
     group: GroupId
@@ -122,7 +122,6 @@ class SnapshotRequest:
     index_min: LogIndex
     token: int
     offset: int
-    ranged: bool = False
     length: int = 0
     page_hashes: bytes = b""
 
@@ -131,7 +130,7 @@ class SnapshotRequest:
 class SnapshotHeader:
     """The first item of every snapshot response. `token` identifies the copy.
 
-    `digest` covers the whole file. It is empty if the sender does not support ranges, and so sends everything.
+    `digest` covers the whole file.
     """
 
     token: int

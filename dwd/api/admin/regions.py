@@ -119,6 +119,9 @@ async def summarize_regions(context: AdminContext) -> str:
             region.state.name.lower(): region.state is not RegionState.ACTIVE,
             "seeding": region.seeding,
             "secondary": bool(region.successor),
+            "not replicating until it is upgraded to 1.5 or later and finalized": any(
+                seen.is_outdated for seen in matrix.observations(region).values()
+            ),
         }
         text = ", ".join(mark for mark, holds in marks.items() if holds)
         return f"{region.name} {matrix.health(region)[0]}" + (f" ({text})" if text else "")

@@ -2,9 +2,6 @@
 
 The device reads a request's fragments in disk order (`dwd.blocks.devices.volumes.runs`). Block IDs start with a
 timestamp, so fragments with close IDs are mostly close on the disk too.
-
-A node of release 1.3 rejects these requests, and a `Fragments` written for that release lacks their methods. Each
-function then falls back to the older requests, so callers need not know.
 """
 
 from __future__ import annotations
@@ -12,21 +9,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 
-from dwd.base.errors import Corrupt, DwError, InvalidArgument, NotFound
+from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import DeviceId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.blocks.devices.fragments import (
     BATCH_FRAGMENTS_MAX,
     BLOCKS_ASKED_MAX,
-    UNKNOWN_REQUEST,
     Fetched,
     Fragments,
     Purpose,
     PutFragment,
     WantedFragment,
-    as_batching,
 )
-from dwd.blocks.devices.volumes.fragment import KEY_BYTES, FragmentKey, decode_keys
+from dwd.blocks.devices.volumes.fragment import KEY_BYTES, FragmentKey
 from dwd.runtime.concurrency import map_concurrent, run_all
 
 SINGLES_AT_ONCE = 32
@@ -64,11 +59,9 @@ async def get_many(
     results: list[Fetched | DwError] = []
     for request in split_into_requests(wanted, lambda fragment: fragment[1]):
         try:
-            answers = await as_batching(fragments).get_many(device, request, deadline=deadline, purpose=purpose)
+            answers = await fragments.get_many(device, request, deadline=deadline, purpose=purpose)
         except DwError as error:
-            if error.code != UNKNOWN_REQUEST:
-                return [*results, *[error] * (len(wanted) - len(results))]
-            answers = [None] * len(request)
+            return [*results, *[error] * (len(wanted) - len(results))]
         left = [fragment for fragment, answer in zip(request, answers, strict=True) if answer is None]
         singles = await map_concurrent(left, get_one, at_once=SINGLES_AT_ONCE) if left else []
         remaining = iter(singles)
@@ -86,20 +79,11 @@ def find_device_error(results: Iterable[Fetched | DwError]) -> DwError | None:
 async def put_many(fragments: Fragments, puts: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
     """Durably writes fragments that share a device and a purpose, and returns an error or None for each."""
 
-    async def put_one(fragment: PutFragment) -> DwError | None:
-        try:
-            await fragments.put(fragment, deadline=deadline)
-        except DwError as error:
-            return error
-        return None
-
     async def write(request: Sequence[PutFragment]) -> list[DwError | None]:
         try:
-            return await as_batching(fragments).put_many(request, deadline=deadline)
+            return await fragments.put_many(request, deadline=deadline)
         except DwError as error:
-            if error.code != UNKNOWN_REQUEST:
-                return [error] * len(request)
-        return await run_all([put_one(fragment) for fragment in request])  # a stream joins them into one append
+            return [error] * len(request)
 
     requests = split_into_requests(puts, lambda fragment: len(fragment.content))
     return [error for errors in await run_all([write(request) for request in requests]) for error in errors]
@@ -109,19 +93,5 @@ async def list_absent(fragments: Fragments, device: DeviceId, keys: bytes, *, de
     """Returns the fragments that the device's index lacks. `keys` come from `encode_keys`."""
     absent, step = list[FragmentKey](), BLOCKS_ASKED_MAX * KEY_BYTES
     for start in range(0, len(keys), step):
-        absent += await _list_absent(fragments, device, keys[start : start + step], deadline)
+        absent += await fragments.list_absent(device, keys[start : start + step], deadline=deadline)
     return absent
-
-
-async def _list_absent(fragments: Fragments, device: DeviceId, keys: bytes, deadline: float) -> Sequence[FragmentKey]:
-    try:
-        return await as_batching(fragments).list_absent(device, keys, deadline=deadline)
-    except InvalidArgument as error:
-        if error.code != UNKNOWN_REQUEST:
-            raise
-    asked = decode_keys(keys)
-    held = await fragments.held(
-        device, list(dict.fromkeys(key.block for key in asked)), verify=False, deadline=deadline
-    )
-    present = {fragment.key for fragment in held}
-    return [key for key in asked if key not in present]

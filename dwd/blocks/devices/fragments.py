@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
-from typing import Protocol, TypeAlias, cast, runtime_checkable
+from typing import Protocol, TypeAlias, runtime_checkable
 
-from dwd.base.errors import DwError, InvalidArgument, Unavailable
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
 from dwd.blocks.placement.topology import Topology
+from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
 
 GARBAGE_AGE_SECONDS_MIN = 5.0
@@ -22,9 +23,7 @@ GARBAGE_AGE_SECONDS_MIN = 5.0
 BLOCKS_ASKED_MAX = 4_096
 """The maximum number of blocks in one call to `Fragments.held`, or of keys in one call to `Fragments.delete`."""
 BATCH_FRAGMENTS_MAX = 256
-"""The maximum number of fragments in one call to `BatchFragments.get_many`."""
-UNKNOWN_REQUEST = "blocks.request"
-"""The code of the error with which a node rejects a request that is newer than its release."""
+"""The maximum number of fragments in one call to `Fragments.get_many`."""
 
 WantedFragment: TypeAlias = tuple[FragmentKey, int]
 """A whole fragment to read, and its length."""
@@ -134,17 +133,13 @@ class Fragments(Protocol):
         """Returns the device's fragments of these blocks. With `verify`, every page is read and checked."""
         ...
 
-
-class BatchFragments(Protocol):
-    """The requests for many fragments of one device. Call them through `dwd.blocks.devices.batches`."""
-
     async def get_many(
         self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
     ) -> Sequence[Fetched | None]:
         """Reads and verifies whole fragments in disk order. Several fragments have at most BLOCK_BYTES together.
 
         The result is None for a fragment that is absent, damaged, just being moved, or of another length. `get` tells
-        which.
+        which. Call this and the next two methods through `dwd.blocks.devices.batches`, which keeps to their limits.
         """
         ...
 
@@ -155,21 +150,6 @@ class BatchFragments(Protocol):
     async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
         """Returns those of the encoded keys (`encode_keys`) that the device's index lacks."""
         ...
-
-
-def as_batching(fragments: object) -> BatchFragments:
-    """Returns the object if it has the methods of `BatchFragments`. Otherwise raises as a node of release 1.3 does."""
-    _require_batches(fragments)
-    return cast("BatchFragments", fragments)
-
-
-def _require_batches(fragments: object) -> None:
-    if not hasattr(fragments, "get_many"):
-        raise _make_unknown_request_error()
-
-
-def _make_unknown_request_error() -> InvalidArgument:
-    return InvalidArgument(UNKNOWN_REQUEST, "these fragments cannot be requested in a batch")
 
 
 @runtime_checkable
@@ -223,24 +203,28 @@ class FragmentRouter:
     ) -> Sequence[Fetched | None]:
         node = self._node(device)
         if node is None:
-            return await as_batching(self._local).get_many(device, wanted, deadline=deadline, purpose=purpose)
-        return await self._get_batching_remote().get_many(node, device, wanted, deadline=deadline, purpose=purpose)
+            return await self._local.get_many(device, wanted, deadline=deadline, purpose=purpose)
+        return await self._remote.get_many(node, device, wanted, deadline=deadline, purpose=purpose)
 
     async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
-        """Writes to a local device. Other nodes have no such request, because they join concurrent puts anyway."""
+        """Other nodes get concurrent puts, which their stream joins into one append."""
+
+        async def put_one(fragment: PutFragment) -> DwError | None:
+            try:
+                await self.put(fragment, deadline=deadline)
+            except DwError as error:
+                return error
+            return None
+
         if self._node(fragments[0].device) is not None:
-            raise _make_unknown_request_error()
-        return await as_batching(self._local).put_many(fragments, deadline=deadline)
+            return await run_all([put_one(fragment) for fragment in fragments])
+        return await self._local.put_many(fragments, deadline=deadline)
 
     async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
         node = self._node(device)
         if node is None:
-            return await as_batching(self._local).list_absent(device, keys, deadline=deadline)
-        return await self._get_batching_remote().list_absent(node, device, keys, deadline=deadline)
-
-    def _get_batching_remote(self) -> NodeBatchFragments:
-        _require_batches(self._remote)
-        return cast("NodeBatchFragments", self._remote)
+            return await self._local.list_absent(device, keys, deadline=deadline)
+        return await self._remote.list_absent(node, device, keys, deadline=deadline)
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         if self.before_delete is not None:
@@ -284,18 +268,6 @@ class FragmentRouter:
         return None if view.node == self._topology.local_node else view.node
 
 
-class NodeBatchFragments(Protocol):
-    """Like `BatchFragments`, but each call names the node that has the device."""
-
-    async def get_many(
-        self, node: NodeId, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
-    ) -> Sequence[Fetched | None]: ...
-
-    async def list_absent(
-        self, node: NodeId, device: DeviceId, keys: bytes, *, deadline: float
-    ) -> Sequence[FragmentKey]: ...
-
-
 class NodeFragments(Protocol):
     """Like `Fragments`, but each call names the node that has the device."""
 
@@ -312,6 +284,14 @@ class NodeFragments(Protocol):
         deadline: float,
         purpose: Purpose = Purpose.CLIENT,
     ) -> Awaitable[Fetched]: ...
+
+    async def get_many(
+        self, node: NodeId, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> Sequence[Fetched | None]: ...
+
+    async def list_absent(
+        self, node: NodeId, device: DeviceId, keys: bytes, *, deadline: float
+    ) -> Sequence[FragmentKey]: ...
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None: ...
 

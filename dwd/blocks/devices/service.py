@@ -182,7 +182,7 @@ class LocalFragments:
     async def get_many(
         self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
     ) -> list[Fetched | None]:
-        """Reads whole fragments in disk order. See `BatchFragments.get_many`."""
+        """Reads whole fragments in disk order. See `Fragments.get_many`."""
         target, size = self._get_device(device), sum(length for _, length in wanted)
         if len(wanted) > BATCH_FRAGMENTS_MAX or size > PACKED_BLOCK_BYTES_MAX:
             raise InvalidArgument("blocks.too_many", f"{len(wanted)} fragments of {size} bytes in one request")

@@ -7,9 +7,6 @@ applies them to the cluster's current state.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
-from dwd.base import gates
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
@@ -30,13 +27,6 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.meta.view import ControlView
-
-CONVERSION_VERSION = gates.AUTO_CONVERSION
-"""The first cluster version that converts a block even if the cluster still has enough devices for its scheme.
-
-Until the cluster is upgraded to this version, such blocks are left alone. A rolling upgrade waits at every node for
-repairs to finish, and conversions count as repairs, so they would delay the upgrade.
-"""
 
 
 @frozen
@@ -60,10 +50,7 @@ class AutoProfiles:
     Its methods raise Unavailable while there is no layout, the table that assigns blocks to devices.
     """
 
-    def __init__(
-        self, *, view: ControlView, topology: Topology, store: ErasureBlockStore, get_version: Callable[[], int]
-    ) -> None:
-        self._get_version = get_version
+    def __init__(self, *, view: ControlView, topology: Topology, store: ErasureBlockStore) -> None:
         self._view, self._topology, self._store = view, topology, store
         self._writable: tuple[int, Domains] | None = None
         self._last_policy: tuple[object, object, str, Policy] = (None, None, "", Policy())
@@ -71,7 +58,7 @@ class AutoProfiles:
     @property
     def revision(self) -> int:
         """A number that changes whenever the results of this class's methods may have changed."""
-        return self._view.revision((Part.TOPOLOGY, Part.BUCKETS)) + self._get_version()
+        return self._view.revision((Part.TOPOLOGY, Part.BUCKETS))
 
     def find_stronger_profile(self, bucket: str, stored: Profile) -> Profile | None:
         """Returns the stronger profile to which the bucket's blocks of profile `stored` must be converted, if any.
@@ -133,9 +120,7 @@ class AutoProfiles:
         return Policy() if parse_scheme(owned.stored.profile).fragments > self._store.domains().devices else None
 
     def _is_enabled(self, bucket: str) -> bool:
-        return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.effective_value(
-            self._view.topology(), bucket=bucket
-        )
+        return AUTO_CONVERT.effective_value(self._view.topology(), bucket=bucket)
 
     def _may_lower_protection(self, row: StoredBlock, scheme: Profile) -> bool:
         """Returns whether the block may be converted to the weaker `scheme`.

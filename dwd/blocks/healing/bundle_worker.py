@@ -26,8 +26,7 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.ports import BlockStore
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.bundles import schema
-from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, BundleRow, MoveMembers, NextDueBundle, OwnedMember
+from dwd.meta.core.shard.bundles.commands import BundleRow, MoveMembers, NextDueBundle, OwnedMember
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.idle_groups import IdleGroups
 from dwd.meta.trash.buckets import is_block_of_deleted_bucket
@@ -86,7 +85,7 @@ class BundleWorker:
         An error does not stop the work. The last error is raised once all shards have been searched to the end.
         """
         meta = self._meta
-        groups = [group for group in meta.shards() if meta.leads(group) and meta.version(group) >= schema.VERSION]
+        groups = [group for group in meta.shards() if meta.leads(group)]
         self._idle_groups.retain_only(groups)
         for group in [group for group in groups if group in self._after] or groups:
             if not self._idle_groups.is_idle(group, meta.position(group), self._clock.monotonic()):
@@ -208,9 +207,9 @@ class BundleRewriter:
             )
         starts = accumulate((member.length for member in members[:-1]), initial=0)
         moved = tuple(replace(member, start=start) for member, start in zip(members, starts, strict=True))
-        command = MoveMembers(bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved)
-        if self._meta.version(group) >= ERASURE_VERSION:
-            command = replace(command, source=source.name)
+        command = MoveMembers(
+            bucket=bucket.name, key=owner.key, bucket_epoch=bucket.epoch, stored=new, members=moved, source=source.name
+        )
         try:
             _MOVED.add((await self._meta.shard(group, command, deadline=self._new_deadline())).count)
         except (OutcomeUnknown, InvariantViolation):

@@ -19,7 +19,6 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 
-from dwd.base import gates
 from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
@@ -67,8 +66,6 @@ AT_ONCE = 2
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 SCANS = 3
 """A conversion usually scans the rows three times: to convert, to find nothing left, and to verify."""
-TIME_LEFT_VERSION = gates.CONVERSION_TIME_LEFT
-"""The first control group version at which every node can decode a cursor that includes the time left."""
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5
 
@@ -251,16 +248,13 @@ class ProfileKind:
                 page, ahead, more = await self._read_page(job, walk)
                 walk = await self._convert(job, ahead, page, policy)
                 done = min(walk.walked, job.plan.total) if not walk.passes else job.plan.total
-                if timer is not None:
-                    share = walk.scanned_share if more else 1.0
-                    walk = replace(walk, seconds_left=timer.estimate_seconds(group, share, self._clock.monotonic()))
+                share = walk.scanned_share if more else 1.0
+                walk = replace(walk, seconds_left=timer.estimate_seconds(group, share, self._clock.monotonic()))
                 await job.report(done=done, cursor=walk.encode())
         return walk
 
-    async def _measure_pass(self, job: RunningJob, walk: Walk) -> ConversionTime | None:
+    async def _measure_pass(self, job: RunningJob, walk: Walk) -> ConversionTime:
         """Reads how much work each shard has left. Only the first scan expects to re-encode blocks."""
-        if self._meta.version(CONTROL_GROUP) < TIME_LEFT_VERSION:
-            return None
         bucket, policy = job.arguments["bucket"], await self._require_unchanged_policy(job)
         wanted = choose_for_layout(policy, self._topology.layout(), self._meta.view.topology()).profile
         scans_left = 0 if job.step_name != STORE else 1 if walk.passes else SCANS - 1

@@ -86,6 +86,6 @@ class Rebuilds(Protocol):
     async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
         """Sends the request to a node. Raises Unavailable or DeadlineExceeded if the node does not respond.
 
-        Any other DwError is a rejection, such as VersionRefused from an earlier release.
+        Any other DwError is a rejection.
         """
         ...

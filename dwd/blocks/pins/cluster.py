@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, Unavailable, VersionRefused
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import NodeId, hex_id
 from dwd.blocks.pins.messages import PinAnswer, PinQuery, merge_answers
 from dwd.runtime.concurrency import map_concurrent
@@ -81,8 +81,6 @@ class ClusterPins:
             return PinAnswer() if query.checks_space or contact.is_silent_too_long else None
         try:
             answer = await self._ask_node(node, query)
-        except VersionRefused:  # release 1.2 has no pins
-            answer = PinAnswer()
         except DwError as error:
             return PinAnswer() if query.checks_space or self._record_failure(node, contact, error) else None
         contact.first_failed = contact.last_failed = -math.inf

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from enum import Enum, StrEnum
 
-from dwd.base import gates
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.settings.declaration import Level, Setting, Stored
 from dwd.base.settings.frameworks import enabled_frameworks
@@ -55,9 +54,9 @@ ONE_NODE_WRITES = Setting(
 ENABLE_COMMAND = f"dwctl settings set {ONE_NODE_WRITES.name}={Mode.ON}"
 
 
-def judge_one_node_writes(bucket: str, policy: Policy, stored: Topology, active_version: int) -> Permission:
+def judge_one_node_writes(bucket: str, policy: Policy, stored: Topology) -> Permission:
     """Returns whether the bucket may be written on one node. `policy` must include its survival goal."""
-    if active_version < gates.ONE_NODE_WRITES or explain_demand(bucket, policy, stored):
+    if explain_demand(bucket, policy, stored):
         return Permission.FORBIDDEN
     layer = ONE_NODE_WRITES.resolve(stored, Scope(bucket=bucket))
     if layer.value is Mode.ON or (layer.value is Mode.AUTO and (policy.allow_fallback or has_arbiter(stored))):

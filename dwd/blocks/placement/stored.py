@@ -55,8 +55,7 @@ async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: floa
     stores its small blocks as replicas. Those blocks are counted under the bucket's profile. This never overstates
     their protection, because the profile tolerates no more failures than the replicas do.
 
-    A bucket has no block counts if it is empty, or if its shard's leader runs release 1.2. All its bytes then count
-    under its profile.
+    A bucket without block counts has all its bytes counted under its profile.
     """
     schemes: dict[str, Counter[str]] = {}
     for group in meta.shards():

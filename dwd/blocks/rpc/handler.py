@@ -22,7 +22,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
-from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment, as_batching
+from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.exchange.carrier import Carrier
@@ -106,11 +106,11 @@ class FragmentHandler:
             case wire.Op.GET_MANY:
                 wanted, purpose = wire.decode_get_many(request)
                 return wire.encode_get_many_response(
-                    await as_batching(self.local).get_many(request.device, wanted, deadline=deadline, purpose=purpose)
+                    await self.local.get_many(request.device, wanted, deadline=deadline, purpose=purpose)
                 )
             case wire.Op.ABSENT:
                 return wire.encode_absent_response(
-                    await as_batching(self.local).list_absent(request.device, bytes(request.body), deadline=deadline)
+                    await self.local.list_absent(request.device, bytes(request.body), deadline=deadline)
                 )
             case wire.Op.DELETE:
                 await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
@@ -145,7 +145,6 @@ class _Requests:
 
     def __init__(self, server: FragmentHandler, tasks: Tasks) -> None:
         self._server, self._tasks = server, tasks
-        self._serves_clients = False
 
     def answer_bytes(self, request: memoryview) -> int:
         """Returns the maximum content size of the response to this request."""
@@ -186,7 +185,6 @@ class _Requests:
         repairs: list[list[_Put]] = []
         for (_, purpose), group in puts.items():
             if purpose is Purpose.CLIENT:
-                self._serves_clients = True
                 _ = self._tasks.spawn(self._write_batch(group, stream), name="puts")
             else:
                 repairs.append(group)
@@ -196,7 +194,6 @@ class _Requests:
         """Answers a client read immediately if it is in the page cache, and otherwise starts a task."""
         key, offset, length, purpose = wire.decode_get(request)
         if purpose is Purpose.CLIENT:
-            self._serves_clients = True
             began = self._server.clock.monotonic()
             if (cached := self._server.local.cached(request.device, key, offset, length)) is not None:
                 stream.answer(call, self._server.build_get_response(request, cached, began))
@@ -206,13 +203,11 @@ class _Requests:
     async def _start_repairs(self, groups: Sequence[list[_Put]], stream: Stream) -> None:
         """Starts repair writes as the memory budget allows.
 
-        While these writes wait for memory, no further request is read from their stream. Older nodes send repair and
-        client requests on the same stream, where waiting would delay clients. On such a stream, repair writes get Busy
-        instead.
+        While these writes wait for memory, no further request is read from their stream. Clients use other streams.
         """
         for group in groups:
             size = sum(len(put.fragment.content) for put in group)
-            deadline = self._server.deadline(0 if self._serves_clients else max(put.left_ms for put in group))
+            deadline = self._server.deadline(max(put.left_ms for put in group))
             try:
                 lease = await self._server.background.take(size, deadline=deadline, line=self)
             except Busy as error:

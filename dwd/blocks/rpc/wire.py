@@ -19,12 +19,10 @@ Integers are big-endian. A request starts with [op u8][device u64][milliseconds 
     GET_MANY   [purpose u8] entries { block (16), index u8, length u32 }
     ABSENT     keys of 17 bytes
 
-Releases before 1.4 reject GET_MANY and ABSENT with the error blocks.request.
-
 A response starts with [status u8]. Status 1 is followed by an error, encoded by dwd.base.wire. Status 0 means success,
 and the rest depends on the op:
 
-    PUT        [microseconds u32] that the device took; older releases omit this field
+    PUT        [microseconds u32] that the device took
     GET        [head length u32] head, content
     HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not checked, copy u64 }
     PURGE      [volumes left u32]
@@ -32,7 +30,6 @@ and the rest depends on the op:
     ABSENT     the keys that the device lacks
 
 A traced GET is answered with status 2, then [microseconds u32] that the device took, and then the usual GET response.
-Older releases answer it with status 0.
 
 In these formats:
 

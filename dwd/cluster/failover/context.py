@@ -47,7 +47,6 @@ class LocalContext:
             hint = f"valid arguments: {', '.join(known)} and reason"
             raise InvalidArgument("failover.arguments", f"{kind} has no argument {unknown[0][:40]!r}", hint=hint)
         check_reason(arguments.get("reason", ""))
-        self.assessor.require_version("a failover")
         self.history.require_none_running(kind, arguments)
 
     async def read_fresh_topology(self) -> Topology:

@@ -12,15 +12,13 @@ from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from dwd.base.ids import CONTROL_GROUP, GroupId, LayoutEpoch
+from dwd.base.ids import GroupId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
 from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalStatus
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, sum_block_counts
-from dwd.meta.core import absences
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetCounts, GetHoldings, Holding
 from dwd.runtime.concurrency import fan_out
@@ -40,19 +38,8 @@ class Assessor:
         self.survey = survey
         self._meta, self._clock = survey.meta, survey.clock
 
-    def require_version(self, what: str) -> None:
-        """Checks that the cluster has been upgraded far enough to support the feature that `what` names.
-
-        Raises Conflict if not, because an older daemon on some node could ignore the feature.
-        """
-        if self._meta.version(CONTROL_GROUP) < absences.VERSION:
-            raise version_needed_error(what, absences.VERSION)
-
     async def picture(self) -> SurvivalSnapshot:
-        """Takes a snapshot of the cluster's groups, devices, layouts and block counts. It waits briefly for elections.
-
-        The groups and counts are read in ways that release 1.3 supports too, so this works during an upgrade.
-        """
+        """Takes a snapshot of the groups, devices, layouts and block counts. It waits briefly for elections."""
         survey = self.survey
         groups, reports, (stock, epochs) = await asyncio.gather(
             survey.read_stable_groups(), survey.fleet.reports(), self._read_block_counts()
@@ -84,7 +71,6 @@ class Assessor:
             scanned=reports.scanned,
             suspect_devices=reports.list_suspects(devices.values()),
             lacks_layouts=max(reports.epochs, default=0) > (layout.epoch if layout else 0),
-            active_version=self._meta.version(CONTROL_GROUP),
         )
 
     async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:
@@ -109,8 +95,6 @@ class Assessor:
         async def read_counts(group: GroupId, deadline: float) -> tuple[Sequence[Holding], list[LayoutEpoch]]:
             counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
             held = await self._read_holdings((EVERY_BUCKET, group), deadline)
-            if counts.blocks and not held:  # an earlier daemon knows only of single buckets
-                raise version_needed_error("counting all blocks", absences.VERSION)
             return held, [use.epoch for use in counts.epochs if use.blocks]
 
         shards = self._meta.shards()

@@ -18,7 +18,7 @@ async def list_shortened_periods(context: FeatureContext, proposal: Proposal) ->
         if not ((is_period or effect.setting in ENABLED.values()) and _is_shortened(proposal, bucket)):
             continue
         trash = Trash(context.meta, context.clock)
-        if trash.is_supported and (is_period or await _drops_entries(trash, proposal, bucket)):
+        if is_period or await _drops_entries(trash, proposal, bucket):
             period = TRASH_PERIOD.kind.show(trash_seconds(proposal.after, bucket))
             scope, cause = f" for bucket {bucket}" if bucket else "", "" if is_period else " by enabling a framework"
             changes.append(f"{TRASH_PERIOD.name} to {period}{scope}{cause}")

@@ -26,7 +26,6 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding
 from dwd.meta.core.pins import Pin, decode_pin, pin_setting_name, voters_setting
-from dwd.raft.core.configuration_codec import MEMBERS_WITHOUT_RELAYS_MAX
 from dwd.raft.core.types import ChangeKind, Configuration, Member, MemberRole
 
 LOSSES_DEFAULT = 2
@@ -35,6 +34,8 @@ LOSSES_MAX = 2
 THREE_AND_TWO = "3+2"
 """The value of a shard's voters setting that selects five voters: three that store data, and two witnesses."""
 DATA_VOTERS = 3
+LARGE_GROUP_MEMBERS = 64
+"""A group with more members than this is large."""
 LEARNERS_AT_ONCE = 16
 """How many learners join a large group in one step.
 
@@ -313,7 +314,7 @@ def _demote_or_remove(wanted: Desired, member: Member) -> StepChange:
 def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to add members, future voters first. They start as learners, except witnesses, which need no data."""
     coming = [n for n in (*wanted.voting_nodes, *wanted.learners) if n not in members and n in seen.admissible]
-    in_bulk = len(members) > MEMBERS_WITHOUT_RELAYS_MAX and set(wanted.voting_nodes).isdisjoint(coming)
+    in_bulk = len(members) > LARGE_GROUP_MEMBERS and set(wanted.voting_nodes).isdisjoint(coming)
     changes = tuple(
         StepChange(
             kind=ChangeKind.ADD_WITNESS if node in wanted.witnesses else ChangeKind.ADD_LEARNER,

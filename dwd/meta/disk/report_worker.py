@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id
+from dwd.base.ids import NodeId, hex_id
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.records.table import VERSION
 from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.disk.shortages import KIND, DiskShortage
 from dwd.meta.local import Consensus
@@ -35,7 +34,7 @@ class DiskReportWorker:
     async def work(self) -> Progress:
         """Publishes or withdraws this node's disk shortage, and deletes the reports of removed nodes."""
         topology = self._meta.view.topology_or_none()
-        if topology is None or self._meta.version(CONTROL_GROUP) < VERSION:
+        if topology is None:
             return Progress.IDLE
         reported = {record.name: record.value for record in self._records.read_local(self._meta.view)}
         name, shortage = hex_id(self._node), self._find_shortage()

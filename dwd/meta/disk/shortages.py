@@ -9,7 +9,6 @@ apply time could make them diverge.
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, hex_id
@@ -23,11 +22,6 @@ from dwd.meta.versioned_cache import PreparedCache
 from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
-REPORTING_VERSION = gates.DISK_SHORTAGES
-"""The first version in which nodes report disk shortages.
-
-Reports from older nodes are ignored, because a node rolled back to an earlier release never removes its report.
-"""
 INLINE_BYTES_WHILE_LOW = 128
 """The largest object body stored in the metadata while space is low.
 
@@ -100,9 +94,7 @@ class DiskShortages:
         return {
             row.node: from_json(DiskShortage, body)
             for row in (self._view.topology().nodes if bodies else ())
-            if row.liveness is Liveness.UP
-            and row.version_newest >= REPORTING_VERSION
-            and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
+            if row.liveness is Liveness.UP and (body := bodies.get(f"{KIND}/{hex_id(row.node)}"))
         }
 
     def _require_space(self, group: GroupId) -> None:

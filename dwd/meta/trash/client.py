@@ -6,9 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
 from typing import TypeVar
 
-from dwd.base import gates
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.trash.commands import (
@@ -22,28 +21,22 @@ from dwd.meta.core.shard.trash.commands import (
     TrashTotal,
 )
 from dwd.meta.trash.buckets import DeletedBuckets, list_deleted_buckets
-from dwd.meta.trash.settings import OFF, trash_seconds
+from dwd.meta.trash.settings import trash_seconds
 
 A = TypeVar("A")
 
 
 class Trash:
-    """The region's trash, which is empty until `gates.TRASH` is active. Calls raise what `MetaClient` raises."""
+    """The region's trash. Calls raise what `MetaClient` raises."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
 
-    @property
-    def is_supported(self) -> bool:
-        return self._meta.version(CONTROL_GROUP) >= gates.TRASH
-
     def seconds(self, bucket: str = "") -> int:
         """Returns how long the bucket or the store keeps entries, or 0 if it keeps none."""
-        return trash_seconds(self._meta.view.topology(), bucket) if self.is_supported else OFF
+        return trash_seconds(self._meta.view.topology(), bucket)
 
     async def page(self, query: ListTrash) -> TrashPage:
-        if not self.is_supported:
-            return TrashPage(entries=())
         read = self._read_by_time if query.by_time else self._read_by_key
         return await self._meta.retry_on_wrong_shard(lambda: read(query), deadline=self._deadline())
 
@@ -58,7 +51,7 @@ class Trash:
             query = replace(query, after=page.next)
 
     async def shard_totals(self, group: GroupId, bucket: str = "") -> list[TrashTotal]:
-        totals, more = list[TrashTotal](), self.is_supported
+        totals, more = list[TrashTotal](), True
         while more:
             query = GetTrashTotals(bucket=bucket, after=totals[-1].bucket if totals else "")
             page = await self._meta.read_group(group, query, deadline=self._deadline())
@@ -109,7 +102,7 @@ class Trash:
         async def ask_all() -> list[A]:
             return [await ask(group) for group in (self._meta.holders(bucket) if bucket else self._meta.shards())]
 
-        return await self._meta.retry_on_wrong_shard(ask_all, deadline=self._deadline()) if self.is_supported else []
+        return await self._meta.retry_on_wrong_shard(ask_all, deadline=self._deadline())
 
     async def _read_by_key(self, query: ListTrash) -> TrashPage:
         start, entries = max(query.after_key, query.after.key if query.after else ""), list[TrashEntry]()

@@ -42,6 +42,6 @@ TRASH_PERIOD = Setting(
 
 
 def trash_seconds(stored: Stored, bucket: str = "") -> int:
-    """Returns the period of a bucket or of the store, or 0 for no trash. It applies once `gates.TRASH` is active."""
+    """Returns the period of a bucket or of the store, or 0 for no trash."""
     layer = TRASH_PERIOD.resolve(stored, Scope(bucket=bucket))
     return OFF if layer.level is not Level.BUCKET and enabled_frameworks(stored, bucket) else layer.value

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
+from dwd.base.ids import DeviceId, NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, YEARLY_BUDGET, ScrubLimits, resolve_limits
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
@@ -64,9 +64,7 @@ async def open_healing(
     settings, clock, meta = node_context.settings, node_context.clock, catalogue.client
     queue = HealQueue(clock)
     store.reports.on_report = changes.notify  # also for those from gateway workers and device processes
-    profiles = AutoProfiles(
-        view=meta.view, topology=topology, store=store, get_version=lambda: meta.version(CONTROL_GROUP)
-    )
+    profiles = AutoProfiles(view=meta.view, topology=topology, store=store)
     presence = _build_presence_checker(topology, store, router, catalogue, clock)
     walker = _build_walker(node_context, topology, catalogue, queue, presence, profiles)
     fleet = GrpcFleet(topology.local_node, network.channels, meta.view)

@@ -13,7 +13,7 @@ ever names an unknown layout:
 4. The control Raft group marks the layout retired.
 
 A fence leaves existing references alone. A block that cannot be repaired therefore keeps only its own layout, and later
-layouts retire around it (from `gates.LAYOUT_GAPS` on). Devices reject writes below the oldest layout in use
+layouts retire around it. Devices reject writes below the oldest layout in use
 (`dwd.blocks.devices.fence`). A late write for a layout in a gap is refused by its shard, and leaves only orphans.
 """
 
@@ -25,7 +25,6 @@ from itertools import pairwise, takewhile
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, stamp_ms
@@ -192,7 +191,7 @@ class RetireWorker:
         return [row.epoch for row, _ in pairs]
 
     async def _select_unused(self, epochs: list[LayoutEpoch], shards: Sequence[GroupId]) -> list[LayoutEpoch]:
-        """Returns those of `epochs` that no shard uses. Without `gates.LAYOUT_GAPS`, it stops at the first used one.
+        """Returns those of `epochs` that no shard uses.
 
         The reads are linearizable. Raises Unavailable.
         """
@@ -201,8 +200,6 @@ class RetireWorker:
                 break  # nothing can retire, so the other shards need not be woken
             counts = await self._meta.read_group(group, GetCounts(), deadline=self._make_deadline())
             used = {use.epoch for use in counts.epochs if use.blocks}
-            if used and self._meta.version(CONTROL_GROUP) < gates.LAYOUT_GAPS:
-                epochs = [epoch for epoch in epochs if epoch < min(used)]
             epochs = [epoch for epoch in epochs if epoch not in used]
         return epochs
 

@@ -65,11 +65,7 @@ class RebuildDispatcher:
         return await self.fallback.rebuild(order, deadline=deadline)
 
     def _choose_process(self, order: RebuildOrder) -> DeviceProcess | None:
-        """Returns the process of the first target device that is serving.
-
-        A request from release 1.2 may target several of this node's devices. The chosen process then writes to all of
-        them.
-        """
+        """Returns the process of the first target device that is serving."""
         for block in order.blocks:
             targets = [target.device for target in block.make]
             process = self.processes.get(choose_rebuild_target(block.owned.stored, targets)) if targets else None

@@ -24,7 +24,7 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolati
 from dwd.base.ids import NodeId, stamp_ms
 from dwd.base.units import format_duration, join_first_few
 from dwd.cluster.decommission.rpc.certificates import Held
-from dwd.meta.core.control.commands import AUTHORITIES_VERSION, DropAuthority, StageAuthority, SwitchAuthority
+from dwd.meta.core.control.commands import DropAuthority, StageAuthority, SwitchAuthority
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState, ClusterRow, NodeRow
 from dwd.meta.core.query import Query
@@ -129,13 +129,6 @@ class RotateAuthorityKind:
         if (row := _find_staged_ca(topology)) is not None:
             raise Conflict(
                 "authority.rotating", f"a rotation to CA {row.name} is already in progress", hint="see `dwctl job list`"
-            )
-        old = sorted(node.name for node in topology.nodes if node.version_newest < AUTHORITIES_VERSION)
-        if old:
-            raise SafetyRefused(
-                "authority.old_nodes",
-                f"dwd is too old on these nodes: {join_first_few(old)}",
-                hint="upgrade them first",
             )
         _, away = await self._nodes.find_failing_nodes(lambda _: True)
         warnings = [f"the job waits until these nodes are back or removed: {join_first_few(away)}"] if away else []

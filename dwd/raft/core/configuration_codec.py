@@ -5,8 +5,7 @@ The payload holds the whole configuration instead of a change, so a learner with
     version u8 = 1 | count u16 | count x (node u64 | replica u64 | role u8 | priority u32)
     version u8 = 2 | as version 1 | outgoing u16 | that many replica u64 | leaving u16 | that many replica u64
 
-Version 2 is written only for joint configurations and witnesses, which version 1 cannot express. Older releases know
-only version 1, and can still read a group that uses neither feature.
+Version 2 is written only for joint configurations and witnesses, which version 1 cannot express.
 """
 
 from __future__ import annotations
@@ -22,11 +21,6 @@ MEMBERS_MAX = 1_024
 """The maximum number of members in a group.
 
 The limit is high because every node of a region is a member of the Raft group for cluster-wide state.
-"""
-MEMBERS_WITHOUT_RELAYS_MAX = 64
-"""The member limit of older releases, which lack relays (`dwd.raft.core.relay`).
-
-Those releases treat a larger configuration as corrupt.
 """
 
 _HEAD = struct.Struct(">BH")

@@ -24,7 +24,7 @@ from typing import assert_never
 from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, stamp_from_unix_ms
 from dwd.raft.core import relay
-from dwd.raft.core.configuration_codec import MEMBERS_MAX, MEMBERS_WITHOUT_RELAYS_MAX, encode_configuration
+from dwd.raft.core.configuration_codec import MEMBERS_MAX, encode_configuration
 from dwd.raft.core.configurations import list_voter_sets
 from dwd.raft.core.effects import Accepted
 from dwd.raft.core.log_view import entry_bytes
@@ -101,12 +101,6 @@ def _validate_change(state: State, change: ConfigurationChange | JointChange) ->
         state.configuration, changes, leader=state.replica, caught_up=lambda replica: is_caught_up(state, replica)
     )
     configuration = plan_next_configuration(state.configuration, target)
-    if not state.may_relay and len(configuration.members) > MEMBERS_WITHOUT_RELAYS_MAX:
-        raise SafetyRefused(
-            "raft.members_full",
-            f"some members may run an older release, which supports at most {MEMBERS_WITHOUT_RELAYS_MAX} members",
-            hint="upgrade every node first",
-        )
     _check_quorum_reachable(state, configuration)
     return configuration
 

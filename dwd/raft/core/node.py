@@ -189,13 +189,6 @@ class Node:
                 transfer.resign(self._state)
             check(self._state)
 
-    def allow_relays(self, *, allowed: bool) -> None:
-        """Records whether every member runs a release that supports relays.
-
-        A relay is a member that forwards the leader's log to learners. Large groups need relays (`relay.py`).
-        """
-        self._state.may_relay = allowed
-
     @property
     def is_relay_tree_learner(self) -> bool:
         """Whether this is a learner of a group that has a relay tree."""

@@ -52,7 +52,7 @@ def update_targets(state: State) -> None:
 def _get_fan_out(state: State) -> int:
     """Returns the relay tree's fan-out, which the leader chooses, or 0 if this replica should not use a tree."""
     if state.role is Role.LEADER:
-        large = state.may_relay and len(state.configurations.members) > state.options.relay_above
+        large = len(state.configurations.members) > state.options.relay_above
         return state.options.relay_fan_out if large else 0
     healthy = state.may_lead and not state.hindered and state.doubt is None
     return state.fan_out if healthy and state.leader != NO_REPLICA and state.is_relay_tree_learner else 0

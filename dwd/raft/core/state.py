@@ -125,8 +125,6 @@ class State:
 
     It is either the leader or a relay, which is a learner that forwards the log to other learners (`relay.py`).
     """
-    may_relay: bool = True
-    """Whether relays may be used. It is False while any member may run a release without relay support."""
     fan_out: int = 0
     """The relay tree's fan-out, from the last heartbeat."""
     tree: Tree | None = None

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -120,14 +120,14 @@ class Copies:
         copy = await self._acquire_copy(request, make)
         try:
             header = SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
-            if request.token and request.ranged and not request.length:  # it only renews the copy
+            if request.token and not request.length:  # it only renews the copy
                 yield header
                 return
             sending = self._track_transfer(request, copy)
             yield header
             span = _resolve_range(request, copy.bytes_total)
             hashes = await self._lanes.run(partial(read_hashes, copy.hashes_path, span)) if span.length else b""
-            for extents in _plan_chunks(request, span, hashes):
+            for extents in group_into_chunks(find_differing_extents(span, hashes, request.page_hashes)):
                 data = await self._lanes.run(partial(read_extents, copy.path, extents))
                 await self._throttle(len(data))
                 yield SnapshotChunk(
@@ -291,16 +291,10 @@ class Copies:
 
 def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:
     """Returns the requested range, clipped to the file. Raises Corrupt if it is invalid."""
-    length = min(request.length, bytes_total - request.offset) if request.ranged else bytes_total - request.offset
+    length = min(request.length, bytes_total - request.offset)
     if length < 0 or request.length > RANGE_BYTES or request.offset % PAGE_BYTES:
         raise Corrupt("raft.snapshot_range", "invalid snapshot range")
     return Extent(offset=request.offset, length=length)
-
-
-def _plan_chunks(request: SnapshotRequest, span: Extent, hashes: bytes) -> Iterator[list[Extent]]:
-    """Returns the extents for each message. A receiver of the whole file expects contiguous chunks."""
-    extents = find_differing_extents(span, hashes, request.page_hashes)
-    return group_into_chunks(extents) if request.ranged else ([extent] for extent in extents)
 
 
 def _write_copy(

@@ -50,9 +50,8 @@ class PeerHandler:
                         yield item
             ended = True
         finally:
-            wants_data = not request.ranged or request.length > 0
-            whole = ended and (not request.ranged or request.offset + request.length >= total)
-            if wants_data and (whole or not ended) and not replica.closed:
+            whole = ended and request.offset + request.length >= total
+            if request.length > 0 and (whole or not ended) and not replica.closed:
                 replica.report_snapshot_sent(request.target, ok=whole)
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:

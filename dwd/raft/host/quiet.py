@@ -11,8 +11,7 @@ exchange is called a pulse, and replaces many ticks.
       │◄── Beat(ACTIVE) ─────────────│  a request, a fault or a missed pulse: everybody ticks again
 
 The control leader notices if any node fails, so the other nodes need not send Beats to each other. A cluster never
-becomes quiet while a node is down, or while learners forward the log through a relay tree. A node that runs a release
-before 1.3 always reports ACTIVE, so it also keeps the cluster from becoming quiet.
+becomes quiet while a node is down, or while learners forward the log through a relay tree.
 
 Invariants:
 

@@ -134,7 +134,6 @@ class Replica:
 
     def tick(self, now: float, missed: int) -> None:
         self.update_leader_eligibility(now)
-        self.core.allow_relays(allowed=self.applier.machine.version() >= self._context.options.relay_version)
         if self.soft.role is Role.LEADER:
             self.led_at = now
         if self.quarantined is not None:

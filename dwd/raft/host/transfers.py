@@ -298,18 +298,15 @@ class Transfers:
 
     async def _fetch_header(self, transfer: _Transfer, seconds: float) -> SnapshotHeader:
         """Asks for a copy, or renews the one that is being downloaded."""
-        request = replace(self._build_request(transfer.replica, transfer), ranged=True, offset=0)
+        request = replace(self._build_request(transfer.replica, transfer), offset=0)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
             return await self._read_header(items, seconds)
 
     async def _fetch_range(self, replica: Replica, transfer: _Transfer, header: SnapshotHeader) -> None:
-        """Fetches the next range, or the rest of the file if the sender does not support ranges."""
-        request = self._build_request(replica, transfer)
-        end = header.bytes_total
-        if header.digest:
-            hashes = await self._run_io(transfer, partial(transfer.file.hash_range, transfer.offset))
-            request = replace(request, ranged=True, length=RANGE_BYTES, page_hashes=hashes)
-            end = min(end, transfer.offset + RANGE_BYTES)
+        """Fetches the pages of the next range that differ from the local ones."""
+        hashes = await self._run_io(transfer, partial(transfer.file.hash_range, transfer.offset))
+        request = replace(self._build_request(replica, transfer), length=RANGE_BYTES, page_hashes=hashes)
+        end = min(header.bytes_total, transfer.offset + RANGE_BYTES)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
             if (await self._read_header(items, self._options.snapshot_copy_seconds)).token != header.token:
                 raise Corrupt("raft.snapshot_malformed", "the sender switched to a different snapshot")
@@ -317,10 +314,7 @@ class Transfers:
                 extents = _verify_chunk(item, Extent(offset=transfer.offset, length=end - transfer.offset))
                 await self._run_io(transfer, partial(transfer.file.write, extents, item.data))
                 transfer.advance(extents[-1].end, len(item.data))
-        if header.digest:
-            transfer.advance(end, 0)
-        elif transfer.offset < end:
-            raise Unavailable("raft.snapshot_broken", "the sender ended the transfer early")
+        transfer.advance(end, 0)
 
     def _build_request(self, replica: Replica, transfer: _Transfer) -> SnapshotRequest:
         return SnapshotRequest(

@@ -72,7 +72,7 @@ class LastEntry:
 
 @frozen
 class NodeReport:
-    """A node's report. Older releases ignore new fields here, but reject them in a `ReplicaReport` or in a plan."""
+    """A node's report. Other releases ignore new fields here, but reject them in a `ReplicaReport` or in a plan."""
 
     node: NodeId
     epoch: int

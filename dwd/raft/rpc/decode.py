@@ -81,7 +81,6 @@ def snapshot_request(request: pb.SnapshotRequest) -> SnapshotRequest:
         index_min=LogIndex(request.index_min),
         token=request.token,
         offset=request.offset,
-        ranged=request.ranged,
         length=request.length,
         page_hashes=request.page_hashes,
     )

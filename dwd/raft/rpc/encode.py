@@ -129,7 +129,7 @@ def snapshot_request(request: SnapshotRequest) -> pb.SnapshotRequest:
         index_min=request.index_min,
         token=request.token,
         offset=request.offset,
-        ranged=request.ranged,
+        ranged=True,
         length=request.length,
         page_hashes=request.page_hashes,
     )

@@ -69,7 +69,7 @@ class KeyState:
 class KeyStates:
     """A region's named encryption keys.
 
-    `shared` is True once the region's cluster has been upgraded to a version that can replicate keys.
+    `shared` says that the region replicates keys. Every region does, but release 1.5 still reads the field.
     """
 
     keys: tuple[KeyState, ...] = ()

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from dwd.base.errors import DwError, InvariantViolation
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import ListNamedKeys
-from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.vault import is_in_vault
 from dwd.regions.accounts.messages import (
@@ -18,7 +16,7 @@ from dwd.regions.accounts.messages import (
     OfferedAccount,
     describe_difference,
 )
-from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.regions.membership.ports import Links
 from dwd.runtime.concurrency import map_concurrent
 
 DELIVER_SECONDS = 5.0
@@ -31,7 +29,7 @@ async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
         KeyState(name=row.name, enabled=row.standing is Standing.ENABLED, in_vault=is_in_vault(row.sealed_key))
         for row in rows
     )
-    return KeyStates(keys=states, shared=meta.version(CONTROL_GROUP) >= named_keys.VERSION)
+    return KeyStates(keys=states, shared=True)
 
 
 async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:
@@ -49,18 +47,12 @@ async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: fl
 
     async def deliver(region: Region) -> str:
         try:
-            if own.shared:
-                offer = OfferAccounts(accounts=(OfferedAccount(account=meta.view.find_key_account(name)),))
-                await links.ask(region, offer, deadline=deadline)
+            offer = OfferAccounts(accounts=(OfferedAccount(account=meta.view.find_key_account(name)),))
+            await links.ask(region, offer, deadline=deadline)
             remote_states = await links.ask(region, AskKeyStates(), deadline=deadline)
         except InvariantViolation:
             raise
         except DwError as error:
-            if error.code == UNKNOWN_METHOD or not own.shared:
-                return (
-                    f"key {name} is not replicated to region {region.name} until both regions have finalized "
-                    "release 1.3: create, enable or disable it there too"
-                )
             return (
                 f"region {region.name} has not confirmed the state of key {name} ({error.code}): "
                 "check `dwctl keyring list` there once it is reachable"

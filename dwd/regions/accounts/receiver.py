@@ -10,10 +10,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
-from dwd.base.formats.classification import ALL_BUCKETS, RECORDS_VERSION
+from dwd.base.formats.classification import ALL_BUCKETS
 from dwd.base.ids import CONTROL_GROUP, Stamp
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.base.regions import Federation, Region
@@ -24,7 +23,6 @@ from dwd.meta.codec import encode_value
 from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO, PROTECTIONS
 from dwd.meta.core.control.replication.commands import (
-    MERGE_BUCKETS_VERSION,
     Account,
     AccountKind,
     MergeAccount,
@@ -96,8 +94,7 @@ class AccountReceiver:
         self._ring = ring
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
-        self._protections_applied = False
-        self._keys_shared = False
+        self._has_applied_leftovers = False
         self._checked_revision, self._record_check_due = -1, 0.0
         links.serve(AskKeyStates, self._describe_keys)
         links.serve(OfferAccounts, self._handle_offer)
@@ -111,8 +108,10 @@ class AccountReceiver:
         federation = self._meta.view.federation()
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        await self._reapply_protections()
-        await self._merge_pending_keys()
+        if not self._has_applied_leftovers:
+            await self._reapply_protections()
+            await self._merge_pending_keys()
+            self._has_applied_leftovers = True
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled:
             try:
@@ -147,38 +146,23 @@ class AccountReceiver:
             self._meta.view,
             (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled,
         )
-        own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket_id(bucket.name))
-        ending = {
-            bucket.name for bucket in own if self._supports_bucket_merges() or not bucket.notes.values(MERGED_INTO)
-        }
+        ending = {bucket.name for bucket in unsettled if bucket.identity == view.shared_bucket_id(bucket.name)}
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _reapply_protections(self) -> None:
-        """Reapplies the bucket protections (labels, retentions and holds) that arrived before they could be enforced.
-
-        This is done only once, after the cluster has been upgraded to RECORDS_VERSION, which enforces them.
-        """
-        active = self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION
-        for account in self._meta.view.iter_unapplied_protections() if active and not self._protections_applied else ():
+        """Applies the bucket protections (labels, retentions and holds) that arrived before they were enforced."""
+        for account in self._meta.view.iter_unapplied_protections():
             await (self._merge(OfferedAccount(account=account)) if account else asyncio.sleep(0))
-        self._protections_applied = active
 
     async def _merge_pending_keys(self) -> None:
-        """Merges the named encryption keys that were created or received before this cluster could replicate keys.
-
-        This is done only once, after the cluster has been upgraded to `named_keys.VERSION`.
-        """
-        if not self._keys_shared and self._meta.version(CONTROL_GROUP) >= named_keys.VERSION:
-            for account in self._meta.view.list_pending_key_accounts():
-                await self._merge(OfferedAccount(account=account))
-            self._keys_shared = True
+        """Merges the named encryption keys that were created or received before keys could be replicated."""
+        for account in self._meta.view.list_pending_key_accounts():
+            await self._merge(OfferedAccount(account=account))
 
     async def _apply_pending_records(self, federation: Federation) -> None:
         """Applies the replicated records that arrived before the upgrade, and fetches the secrets that they lack."""
         revision, now = self._meta.view.revision({Part.ACCOUNTS}), self._clock.monotonic()
-        if self._meta.version(CONTROL_GROUP) < gates.REPLICATED_RECORDS:
-            self._checked_revision, self._record_check_due = -1, 0.0
-        elif revision != self._checked_revision and now >= self._record_check_due:
+        if revision != self._checked_revision and now >= self._record_check_due:
             self._record_check_due = now + RECORD_CHECK_SECONDS
             if pending := await self._find_pending_records():
                 await self._merge_page([OfferedAccount(account=account) for account in pending.values()])
@@ -214,7 +198,7 @@ class AccountReceiver:
         view = self._meta.view
         local = view.shared_bucket_id(bucket.name)
         if clashes.is_clash(view, bucket):
-            if self._supports_bucket_merges() and (command := clashes.plan_automatic_merge(view, federation, bucket)):
+            if command := clashes.plan_automatic_merge(view, federation, bucket):
                 await self._meta.control(command, deadline=self._new_deadline())
                 _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
@@ -280,9 +264,6 @@ class AccountReceiver:
             )
         except InvalidArgument as error:
             _log.error("rejected an account from another region", error=str(error))
-
-    def _supports_bucket_merges(self) -> bool:
-        return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + SERVE_SECONDS

@@ -11,7 +11,6 @@ from dataclasses import replace
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.failovers import Failover, FailoverKind, Risk
 from dwd.base.ids import CONTROL_GROUP, RegionId
@@ -24,7 +23,6 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.job_spec import describe_loss
 from dwd.regions.failover.loss_counter import LossCounter
 from dwd.regions.failover.waivers import is_waived
-from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.object_replicator import SENT_UNCOUNTED
 from dwd.runtime.worker import Progress
@@ -110,10 +108,9 @@ class AutoFailover:
     async def _verify_backlog(self, federation: Federation, record: Failover, backlog: Risk) -> Risk | None:
         """Returns the exact loss, or else the backlog as an upper bound. Returns None if the backlog may lack changes.
 
-        It may if a node of release 1.4 has sent some before the count, if either region runs on rolled-back disks, or
-        if a shard does not track what the target lacks.
+        It may if either region runs on rolled-back disks, or if a shard does not track what the target lacks.
         """
-        if self._counter is None or self._parts.meta.version(CONTROL_GROUP) < gates.PENDING_CHANGES:
+        if self._counter is None:
             return None
         are_disks_current, is_tracked = False, True
         try:
@@ -128,7 +125,7 @@ class AutoFailover:
                         return await self._counter.count(federation, record)
                     except DwError as error:
                         is_tracked = is_tracked and error.code not in _UNTRACKED
-                        if error.code == UNKNOWN_METHOD or not (error.retryable or error.code == _RESHARDED):
+                        if not (error.retryable or error.code == _RESHARDED):
                             raise
                     await asyncio.sleep(self.idle_seconds)
         except InvariantViolation:

@@ -26,10 +26,9 @@ from dwd.regions.failover.core import returns
 from dwd.regions.failover.core.fallback import Fallback
 from dwd.regions.failover.core.return_text import describe_return, explain_early_end
 from dwd.regions.failover.core.returns import Count, PeerAnswer, Phase, Return, ReturnStatus, Source
-from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.presence import GAP_SECONDS, RECORD, Presence
 from dwd.regions.failover.write_gate import WriteGate
-from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
+from dwd.regions.membership.ports import Ask, Audience, Links
 from dwd.runtime.clock import read_boot_seconds
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.observability import metrics
@@ -51,7 +50,7 @@ _BEHIND = metrics.gauge(
 
 @frozen
 class AskReturnStatus(Ask[ReturnStatus]):
-    """Asks a region whether it takes clients. Releases before 1.5 lack this request."""
+    """Asks a region whether it takes clients."""
 
     audience: ClassVar[Audience] = Audience.STALE
     node_errors: ClassVar[tuple[str, ...]] = (NOT_SERVING,)
@@ -168,12 +167,7 @@ class CatchUp:
         try:
             return await self._links.ask(peer, AskReturnStatus(), deadline=deadline)
         except DwError as error:
-            if error.code != UNKNOWN_METHOD:
-                return ReturnStatus(is_open=False) if error.code == NOT_SERVING else None
-        with suppress(DwError):  # release 1.4 takes clients whenever it has a quorum
-            await self._links.ask(peer, Probe(), deadline=deadline)
-            return ReturnStatus(is_open=peer.takes_writes and not peer.seeding and not peer.successor)
-        return None
+            return ReturnStatus(is_open=False) if error.code == NOT_SERVING else None
 
     async def _add_count(self, answer: PeerAnswer, state: Return, federation: Federation, peer: Region) -> PeerAnswer:
         """Adds what the peer has yet to send. The answer stays without a count if that fails."""

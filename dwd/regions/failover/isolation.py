@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.regions import Federation, Region
 from dwd.base.units import format_duration
@@ -24,8 +23,6 @@ from dwd.regions.failover.core.reports import Outlook, RegionReport
 from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 
 LEASE_MS, CLOCKS_APART_MS = reports.LEASE_MS, reports.CLOCKS_APART_MS
-LEASE_VERSION = gates.REGION_LEASES
-"""The cluster version from which every node of a region enforces the region's lease."""
 MEMBERS_MIN = 3
 """The minimum number of regions for the isolation policy to apply.
 

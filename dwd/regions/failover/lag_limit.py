@@ -9,18 +9,9 @@ from dwd.base.errors import DwError, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import LAG_LIMIT_VERSION, Federation, Region
 from dwd.meta.client import MetaClient
-from dwd.regions.failover.messages import ActiveVersion, AskActiveVersion
+from dwd.regions.failover.messages import AskActiveVersion
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.runtime.concurrency import map_concurrent
-
-
-def serve_active_version(meta: MetaClient, links: Links) -> None:
-    """Lets the other regions ask for this region's active version."""
-
-    async def report(_asker: Region, _request: AskActiveVersion) -> ActiveVersion:
-        return ActiveVersion(version=meta.version(CONTROL_GROUP))
-
-    links.serve(AskActiveVersion, report)
 
 
 async def list_older_regions(

@@ -50,7 +50,7 @@ class ReceivedDots:
 
 @frozen
 class AskReceived(Ask[ReceivedDots]):
-    """Asks which of the caller's changes to these versions have arrived. Release 1.4 lacks this request."""
+    """Asks which of the caller's changes to these versions have arrived."""
 
     bulk: ClassVar[bool] = True
     bucket: str

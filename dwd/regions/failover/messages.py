@@ -83,7 +83,7 @@ class AskStanding(Ask[RegionStanding]):
     region's disks were rolled back.
     """
     bucket: str = ""
-    """Limits the backlog to this bucket. Release 1.1 ignores it and counts all buckets."""
+    """Limits the backlog to this bucket."""
 
 
 @frozen
@@ -121,7 +121,7 @@ class EncodedTrials:
 
 @frozen
 class AskTrials(Ask[EncodedTrials]):
-    """Asks a data region to try reads and writes without the others. Releases before 1.5 lack this request."""
+    """Asks a data region to try reads and writes without the others."""
 
     audience: ClassVar[Audience] = Audience.STALE
     time_limit_ms: int

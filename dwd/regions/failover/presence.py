@@ -16,11 +16,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import field, replace
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
@@ -84,7 +82,7 @@ class Presence:
         A region that is seeding or fenced catches up in its own way, and no region waits for a fenced one.
         """
         own = federation.own
-        if own.witness or own.seeding or own.state in _CLOSED or self._meta.version(CONTROL_GROUP) < gates.RETURNS:
+        if own.witness or own.seeding or own.state in _CLOSED:
             return []
         return [peer for peer in federation.peers() if peer.state not in _CLOSED]
 

@@ -35,12 +35,12 @@ from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, l
 from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_buckets, judge_loss
 from dwd.regions.failover.core.reports import Arrears, sum_arrears
 from dwd.regions.failover.core.trial_results import Gap, TrialReport
-from dwd.regions.failover.derived_facts import derive_facts
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
+from dwd.regions.failover.peer_versions import OUTDATED
 from dwd.regions.failover.trials.budget import OVERDUE_MS
 from dwd.regions.failover.trials.exchange import TrialExchange
-from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.regions.membership.ports import Links
 from dwd.regions.replication.shard_config import read_all_settings, try_get_replication
 from dwd.runtime.concurrency import first_error, iter_with_pauses, map_concurrent
 from dwd.runtime.observability.metrics import Audience, Reading, gauge
@@ -120,10 +120,6 @@ class _Response:
         is_failing = self.inventory.is_unavailable or any(each.fails_requests for each in self.inventory.weaknesses)
         return replace(facts, outage="cannot serve all data") if is_failing else facts
 
-    @property
-    def measures_backlogs(self) -> bool:
-        return (facts := self.facts) is not None and (facts.are_backlogs_complete or not facts.is_derived)
-
 
 class ReadinessMonitor:
     """The `Worker` that checks whether the regions are ready for a failover.
@@ -199,9 +195,6 @@ class ReadinessMonitor:
         number = self._checks_started = self._checks_started + 1
         fetching = partial(self._fetch_when_accounts_agree, matrix, seconds)
         responses = await self._fetch_with_trials(matrix, fetching, {source}, seconds, trial_age_ms_max)
-        if not any(response.error_code for response in responses.values()):
-            unmeasured = [direction for direction in directions if not responses[direction.source].measures_backlogs]
-            matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
         report = await self._compare(matrix, directions, responses)
         if not source and not target and number > self._check_in_gauge:
             self._check_in_gauge = number
@@ -274,18 +267,6 @@ class ReadinessMonitor:
             _log.warning("cannot judge the buckets after a failover", error=error.code)
         return [f"it is unknown which buckets serve; run `dwctl failover readiness {source.name}` in {target.name}"]
 
-    async def _wait_for_backlogs(self, matrix: Matrix, directions: list[Direction], seconds: float) -> Matrix:
-        """Polls for up to `seconds` until all replication backlogs are known.
-
-        Release 1.3 reports its backlogs only in health probes, and after a restart only in later ones.
-        """
-        for _ in range(int(seconds / POLL_SECONDS)):
-            if all(matrix.find_backlog(direction.source, direction.target) is not None for direction in directions):
-                break
-            await asyncio.sleep(POLL_SECONDS)
-            matrix = await self._read_matrix()
-        return matrix
-
     async def _fetch_with_trials(
         self,
         matrix: Matrix,
@@ -350,29 +331,7 @@ class ReadinessMonitor:
             return _Response(None, error_code)
 
         regions = [region for region in matrix.federation.charter.members() if not region.witness]
-        responses = dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
-        return await self._add_derived_facts(matrix.federation, responses, seconds)
-
-    async def _add_derived_facts(
-        self, federation: Federation, responses: dict[Region, _Response], seconds: float
-    ) -> dict[Region, _Response]:
-        """Adds facts to the responses of the regions that run release 1.3."""
-        reported, deadline = _collect_facts(responses), self._clock.monotonic() + seconds
-
-        async def complete(region: Region) -> _Response:
-            response = responses[region]
-            if response.facts or response.error_code or not response.inventory or federation.own.name not in reported:
-                return response
-            try:
-                facts = await derive_facts(self._links, federation, region, reported, deadline=deadline)
-            except InvariantViolation:
-                raise
-            except DwError as error:
-                _log.warning("cannot read the state of an older region", region=region.name, error=error.code)
-                return response
-            return _Response(replace(response.inventory, facts=facts))
-
-        return dict(zip(responses, await map_concurrent(responses, complete), strict=True))
+        return dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
 
     async def _fetch(self, region: Region, own: Region, seconds: float) -> Inventory:
         if region.number == own.number:
@@ -439,15 +398,8 @@ class ReadinessMonitor:
         silent = [region for region in (direction.source, direction.target) if responses[region].error_code]
         for region in silent:
             yield _report_missing_response(direction, region, responses[region], matrix.federation.own)
-        for region in (direction.source, direction.target):
-            if region not in silent and responses[region].facts is None:
-                problem = f"{region.name} runs an older release, and has not reported its present state"
-                yield direction.report("comparison", problem, "dwctl region health", run_in=region.name)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
         source_facts, target_facts = responses[direction.source].facts, responses[direction.target].facts
-        if target_facts and target_facts.is_derived:
-            problem = f"the protection of {direction.target.name} is unknown, because its release does not report it"
-            yield direction.report("comparison", problem, "dwctl doctor # checks it there", warn=False)
         if source_facts and target_facts:
             yield from obstacles.find_unknown_changes(direction, source_facts, target_facts)
         backlog = _find_backlog(matrix, direction, source_facts)
@@ -471,7 +423,7 @@ class ReadinessMonitor:
     def _check_target(self, direction: Direction, target: Inventory, facts: RegionFacts | None) -> Iterator[Finding]:
         if outage := "cannot serve all data" if target.is_unavailable else target.facts and target.facts.outage:
             yield direction.report("state", f"{direction.target.name} {outage}", "dwctl why cluster")
-        if facts and not facts.is_derived and self.trials.run:
+        if facts and self.trials.run:
             yield from loss_findings.find_trial_gaps(direction, facts.trials)
         yield from loss_findings.find_weaknesses(direction, target.weaknesses)
 
@@ -538,9 +490,9 @@ def _find_backlog(matrix: Matrix, direction: Direction, source: RegionFacts | No
 def _report_missing_response(direction: Direction, region: Region, response: _Response, own: Region) -> Finding:
     if own.witness:
         return direction.report("comparison", "a witness cannot compare the regions", "dwctl failover readiness")
-    if response.error_code == UNKNOWN_METHOD:
-        problem = f"{region.name} runs an older release, which cannot be compared and does not replicate named keys"
-        return direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
+    if response.error_code == OUTDATED:
+        problem = f"nothing replicates to or from {region.name}, because it has not finalized release 1.5"
+        return direction.report("comparison", problem, "dwctl upgrade status", run_in=region.name)
     outcome = "only its last known configuration was" if response.inventory else "its configuration was not"
     was_asked = response.error_code != _NOT_ASKED
     cause = f"has not reported ({response.error_code})" if was_asked else "is presumed lost"

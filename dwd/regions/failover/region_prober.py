@@ -8,8 +8,8 @@ linearizable read of its control group to do so. A region that has lost its quor
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 
 import structlog
@@ -96,6 +96,8 @@ class RegionProber:
         self.idle_seconds = PROBE_SECONDS
         self.summarize_return: Callable[[Federation], tuple[bool, str]] = lambda _: (False, "")
         """Returns `is_catching_up` and `behind` for this region's report."""
+        self.is_outdated: Callable[[Region, float], Awaitable[bool]] | None = None
+        """Returns, by a deadline, whether a region is too old to replicate with."""
         links.serve(Probe, self._serve_probe)
 
     async def read_reports(self, *, deadline: float) -> Outlook:
@@ -173,8 +175,7 @@ class RegionProber:
             )
             for member in others
         )
-        promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
-        report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
+        report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=lease_ms)
         is_catching_up, behind = self.summarize_return(federation)
         report = replace(report, is_catching_up=is_catching_up, behind=behind)
         has_majority = report.has_majority()
@@ -201,7 +202,11 @@ class RegionProber:
         detector.record_response(self._clock.monotonic())
         # Use the request's start time, so that relaying a report never makes it look newer.
         reports = response.shift_to_clock(began_unix_ms)
-        return Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000)), reports
+        observation = Observation(region=region.number, round_trip_ms=int((detector.heard_at - began) * 1000))
+        with suppress(DwError):  # the next round asks again
+            if self.is_outdated and await self.is_outdated(region, began + ANSWER_SECONDS):
+                observation = replace(observation, is_outdated=True)
+        return observation, reports
 
     def _lease_ms(self, federation: Federation) -> int:
         refuses = isolation.get_isolation_policy(self._meta.view, federation) is WhenCutOff.REFUSE_WRITES

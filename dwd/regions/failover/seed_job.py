@@ -14,11 +14,10 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.estimates import Speed, Work
-from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.ids import RegionId
 from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import counted, format_bytes, format_duration
-from dwd.meta.core.shard.replication.queries import BATCHES_VERSION
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.read_through import open_seeding
 from dwd.regions.failover import job_spec
@@ -42,8 +41,6 @@ SEEDING_SPEED = Speed(objects_per_second=450, bytes_per_second=70_000_000)
 """How fast one node sends a backlog over a link that does not limit it. `perf.full.bench_small_objects` checks it."""
 INLINE_OBJECTS_PER_SECOND = 1_200
 """The rate for objects that are small enough to be stored with their metadata."""
-UNBATCHED_OBJECTS_PER_SECOND = 150
-"""The rate for other small objects until release 1.4 is finalized."""
 
 
 class SeedKind:
@@ -124,8 +121,7 @@ class SeedKind:
         speed = replace(SEEDING_SPEED, bytes_per_second=bytes_per_second)
         if work.bytes <= work.objects * INLINE_BYTES_DEFAULT:
             return replace(speed, objects_per_second=INLINE_OBJECTS_PER_SECOND)
-        is_batched = self._parts.meta.version(CONTROL_GROUP) >= BATCHES_VERSION
-        return speed if is_batched else replace(speed, objects_per_second=UNBATCHED_OBJECTS_PER_SECOND)
+        return speed
 
     async def _wait_until_seeded(self, job: RunningJob) -> None:
         """Waits until this region knows every bucket and has its initial copy of each.

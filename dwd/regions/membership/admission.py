@@ -14,16 +14,18 @@ from functools import lru_cache
 from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation, Region, RegionState
+from dwd.base.releases import SERIES
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
 from dwd.net.pki.trust import find_issuer
 from dwd.regions.membership.ports import Audience
 
 SERVICE = "dwd.federation.v1.Links"
-APPLY = f"/{SERVICE}/Application"
-APPLY_WITH_IAM = f"/{SERVICE}/ApplicationWithIam"
-"""The join method of a cluster that uses the IAM API. Release 1.3 refuses it, whereas it would ignore a new field."""
-APPLY_AS_MINIO = f"/{SERVICE}/ApplicationAsMinio"
-"""The join method of a cluster that stands in for MinIO. Release 1.4 refuses it."""
+APPLY = f"/{SERVICE}/ApplicationAsMinio"
+"""The method with which this cluster joins a federation. Releases before 1.5 lack it, and so cannot admit it."""
+JOIN_METHODS = (APPLY, f"/{SERVICE}/Application", f"/{SERVICE}/ApplicationWithIam")
+"""The methods with which a cluster may ask to join. Release 1.5 uses all three, and they mean the same here."""
+PEER_VERSION_MIN = next(series.version for series in SERIES if series.name == "1.5")
+"""The lowest active version of a cluster that may join, and of a region that this one replicates with."""
 CERTIFICATES_KEPT_MAX = 4_096
 
 
@@ -50,7 +52,7 @@ class RegionAdmission:
         raise Unauthenticated("federation.stranger", "this listener accepts only nodes of other regions")
 
     def check(self, peer: Peer, method: str) -> None:
-        if (peer.kind is PeerKind.JOIN) != (method in {APPLY, APPLY_WITH_IAM, APPLY_AS_MINIO}):
+        if (peer.kind is PeerKind.JOIN) != (method in JOIN_METHODS):
             raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
     def authorize_region(self, peer: Peer, epoch: int, audience: Audience) -> Region:

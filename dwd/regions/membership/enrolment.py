@@ -6,26 +6,21 @@ joining cluster the inviting region's CA, so even the first call uses mutual TLS
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from functools import partial
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
-from dwd.base.regions import LAG_LIMIT_VERSION, Federation, FederationConfig, Region
+from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
-from dwd.meta.core.control.replication.schema import VERSION
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
-from dwd.objects.iam.revoked_sessions import list_keys_of_revoked_sessions
 from dwd.objects.iam.stand_in import stands_in_for_minio
-from dwd.regions.approval_delay import APPROVALS_VERSION, read_delay_seconds
-from dwd.regions.membership.admission import APPLY, APPLY_AS_MINIO, APPLY_WITH_IAM
+from dwd.regions.membership.admission import PEER_VERSION_MIN
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
@@ -83,23 +78,13 @@ class Enrolment:
             as_minio=stands_in_for_minio(self.meta.view),
         )
         await self.meta.refresh_view(deadline=deadline)
-        path = APPLY_WITH_IAM if self._needs_iam_details() else APPLY
-        if application.as_minio:
-            path = APPLY_AS_MINIO
         try:
-            reply = await send_join_request(token, application, self.clock, deadline=deadline, path=path)
+            reply = await send_join_request(token, application, self.clock, deadline=deadline)
         except DwError as error:
-            if path != APPLY and error.code in {UNKNOWN_METHOD, "federation.method"}:
-                if application.as_minio:
-                    raise _make_other_meaning_error(application) from error
-                raise _make_older_regions_error("the inviting region") from error
+            if error.code in {UNKNOWN_METHOD, "federation.method"}:
+                raise _make_outdated_error("the inviting region") from error
             raise
         return await self.paxos.learn(reply.charter, deadline=deadline)
-
-    def _needs_iam_details(self) -> bool:
-        """Returns whether a region below DETAILS_VERSION would grant access that this one refuses."""
-        view = self.meta.view
-        return bool(view.list_iam_holders(*AFFECT_ACCESS) or list_keys_of_revoked_sessions(view, self.clock.unix_ms()))
 
     async def admit(self, token: str, application: Application) -> CharterNews:
         """Admits the cluster that presented the token with this ID, and returns the new config.
@@ -110,6 +95,8 @@ class Enrolment:
         check_cluster_id(application.cluster)
         parse_ca_bundle(application.authorities.encode())
         charter = (await self.paxos.read_federation(deadline=deadline)).charter
+        if application.version < PEER_VERSION_MIN:
+            raise _make_outdated_error("the joining cluster")
         if application.as_minio != stands_in_for_minio(self.meta.view):
             raise _make_other_meaning_error(application)
         if application.has_buckets and any(invite.token == token and invite.witness for invite in charter.invitations):
@@ -118,20 +105,6 @@ class Enrolment:
                 "a witness stores no data, but this cluster has buckets",
                 hint="invite it without --witness, or use an empty cluster",
             )
-        if charter.auto_failover_lag_seconds_max and application.version < LAG_LIMIT_VERSION:
-            raise SafetyRefused(
-                "failover.lag_limit_unsupported",
-                "automatic failover has a limit on lag, which needs release 1.4 in every region",
-                hint="finalize 1.4 in this cluster, or remove the limit: `dwctl failover auto --max-lag-seconds 0`",
-            )
-        if application.version < APPROVALS_VERSION and read_delay_seconds(self.meta.view):
-            message = "approvals.delay is set, which needs release 1.4 in every region"
-            raise SafetyRefused("approval.unsupported", message, hint="finalize 1.4 in this cluster first")
-        if application.version < DETAILS_VERSION and self._needs_iam_details():
-            message = (
-                "the IAM API is in use or a user has just revoked sessions, which needs release 1.4 in every region"
-            )
-            raise SafetyRefused("iam.unsupported", message, hint="finalize 1.4 in this cluster first")
         amend = partial(
             config_changes.admit,
             token=token,
@@ -144,26 +117,8 @@ class Enrolment:
             charter = await self.paxos.change(amend, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
 
-    async def admit_with_iam(
-        self, list_older: Callable[..., Awaitable[list[str]]], token: str, application: Application
-    ) -> CharterNews:
-        """Like `admit`, but refuses if `list_older` finds a region that would ignore the cluster's inline policies."""
-        deadline = self.clock.monotonic() + CHANGE_SECONDS
-        federation = await self.paxos.read_federation(deadline=deadline)
-        is_invited = any(invite.token == token for invite in federation.charter.invitations)  # false for a retry
-        if is_invited and (older := await list_older(federation, DETAILS_VERSION, deadline=deadline)):
-            raise _make_older_regions_error(", ".join(older))
-        return await self.admit(token, application)
-
     async def _read_authorities(self, deadline: float) -> str:
-        topology = await self.meta.read(GetTopology(), deadline=deadline)
-        if self.meta.version(CONTROL_GROUP) < VERSION:
-            raise Unavailable(
-                "meta.version_needed",
-                "some nodes of this cluster may not support regions yet",
-                hint="try again once every node runs this release",
-            )
-        return format_ca_bundle(topology)
+        return format_ca_bundle(await self.meta.read(GetTopology(), deadline=deadline))
 
 
 def _make_other_meaning_error(application: Application) -> SafetyRefused:
@@ -175,11 +130,11 @@ def _make_other_meaning_error(application: Application) -> SafetyRefused:
     )
 
 
-def _make_older_regions_error(regions: str) -> SafetyRefused:
+def _make_outdated_error(which: str) -> SafetyRefused:
     return SafetyRefused(
-        "iam.unsupported",
-        f"this cluster uses the IAM API, or users' own keys or revocations, but 1.4 is not finalized in {regions}",
-        hint="upgrade there, run `dwctl upgrade finalize`, and join again",
+        "federation.join_outdated",
+        f"{which} has not finalized release 1.5",
+        hint="upgrade it to 1.5 and run `dwctl upgrade finalize` there, or upgrade it to 2.0; then join again",
     )
 
 

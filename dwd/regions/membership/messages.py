@@ -64,7 +64,7 @@ class NodeIdReply:
 
 @frozen
 class AskNodeId(Ask[NodeIdReply]):
-    """Asks which node answers at an address. Release 1.4 lacks this request, and the two below."""
+    """Asks which node answers at an address."""
 
     audience: ClassVar[Audience] = Audience.STALE
 

@@ -19,7 +19,7 @@ from ipaddress import ip_address
 from itertools import zip_longest
 from typing import Protocol
 
-from dwd.base import backoff, gates
+from dwd.base import backoff
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import CONTROL_GROUP, NodeId, RegionId, hex_id
@@ -135,7 +135,7 @@ class RouteFinder:
             known.offered,
             self._is_proxied(region),
         )
-        with suppress(DwError):  # the region is unreachable, or runs release 1.4
+        with suppress(DwError):  # the region is unreachable, or outdated
             reply = await self._links.ask(region, AskListeners(), deadline=self._clock.monotonic() + CHECK_SECONDS)
             offered = _select_dialable(reply.listeners, region)
         own_addresses, attempts = {route.address for route in offered}, self._attempts[region.number]
@@ -173,8 +173,7 @@ class RouteFinder:
                 await records.remove(name)
 
     def _are_fallbacks_allowed(self) -> bool:
-        is_finalized = self._meta.version(CONTROL_GROUP) >= gates.FALLBACK_ENDPOINTS
-        return is_finalized and FALLBACK_ENDPOINTS.effective_value(self._meta.view.topology())
+        return FALLBACK_ENDPOINTS.effective_value(self._meta.view.topology())
 
     def _is_proxied(self, region: Region) -> bool:
         return tuple(self._links.list_configured_addresses(region)) != region.endpoints

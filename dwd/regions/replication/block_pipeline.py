@@ -49,14 +49,12 @@ class _BlockRejected(Exception):
 
 
 async def send_blocks(
-    blocks: AsyncIterator[PlacedBlock], send: SendOneBlock, window: SendWindow, flow: Hashable, *, pipelined: bool
+    blocks: AsyncIterator[PlacedBlock], send: SendOneBlock, window: SendWindow, flow: Hashable
 ) -> Acknowledgement:
     """Sends the blocks in order, and returns TAKEN if the other region accepted all of them.
 
     Otherwise, returns the rejection or raises the error of the earliest block that failed, and cancels the later
     blocks.
-
-    Without `pipelined`, only one block is in flight.
     """
 
     async def send_and_confirm(
@@ -86,8 +84,6 @@ async def send_blocks(
                     partial(release, room)
                 )
                 previous = own
-                if not pipelined:
-                    await own.acknowledged.wait()
     except BaseExceptionGroup as failures:
         if isinstance(error := first_error(failures), _BlockRejected):
             return error.answer

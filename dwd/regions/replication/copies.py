@@ -15,10 +15,9 @@ from dwd.base.crdt.clock import covers
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
+from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region
 from dwd.base.units import DAY_MS
-from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.replication.accounts import LIVE, MERGED_INTO
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, Copy, DropCopies
@@ -58,7 +57,7 @@ class Held:
     field is False anyway.
     """
     is_locked: bool | None = None
-    """Whether the version is locked now. None unless locks were requested, and always from release 1.3."""
+    """Whether the version is locked now. None unless locks were requested."""
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone whose writer had seen the given version and all its edits."""
@@ -166,7 +165,6 @@ class CopyCheck:
         Once stopped, a shard no longer tracks what that region has received. It therefore resends everything if
         replication to the region starts again.
         """
-        require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         follows = self._meta.view.replication(bucket).is_stored_in(asker)
         for group in self._meta.holders(bucket):
             share = (

@@ -15,7 +15,7 @@ from dwd.base.errors import Busy, DwError, InvariantViolation
 from dwd.base.ids import NodeId, RegionId, hex_id
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.view import ControlView
-from dwd.regions.replication.messages import PIPELINING_VERSION, Acknowledgement, SendBlock
+from dwd.regions.replication.messages import Acknowledgement, SendBlock
 
 AVOID_SECONDS = 300.0
 """How long a node is skipped after it failed to send a block.
@@ -68,7 +68,6 @@ class Delegates:
             for row in self._view.topology().nodes
             if row.liveness is Liveness.UP
             and row.standing is NodeStanding.ACTIVE
-            and row.version_newest >= PIPELINING_VERSION
             and self._avoided_until.get((row.node, region), now) <= now
         ]
         turn = self._turns[region] = self._turns.get(region, 0) + 1

@@ -14,7 +14,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
@@ -23,8 +22,7 @@ from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import counted, format_instant
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import require_version
-from dwd.meta.core.shard.replication.commands import Copy, DropCopies
+from dwd.meta.core.shard.replication.commands import Copy
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.trash.commands import DropTrash
@@ -46,8 +44,6 @@ from dwd.runtime.worker import Progress
 
 COMPARE, DROP = STEPS = ("compare", "drop")
 FORCED = b'{"forced":true}'
-TIMED_CURSOR_VERSION = gates.TIMED_DROP_CURSOR
-"""From this version on, all nodes read a cursor that also says until when no deletion was missed."""
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0
 """How long to wait before starting another job, if a failed or canceled job left copies behind."""
@@ -81,7 +77,6 @@ class DropCopiesKind:
         if (keeps := "keep" in arguments) and force:
             raise InvalidArgument("job.arguments", "a job with keep=yes drops nothing, so it cannot be forced")
         bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
-        require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await read_backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
             raise _make_copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in () if await self.is_bucket_gone(bucket) else holders:
@@ -123,9 +118,7 @@ class DropCopiesKind:
                 copies = (Copy(slot=entry.slot, changed=entry.changed) for entry in page if entry.slot not in locked)
                 await self._drop(job, bucket, copies)
             done += sum(not entry.deleted for entry in page)
-            cursor = [done, page[-1].slot.key, page[-1].slot.name]
-            if self._meta.version(CONTROL_GROUP) >= TIMED_CURSOR_VERSION:
-                cursor.append(current_until)
+            cursor = [done, page[-1].slot.key, page[-1].slot.name, current_until]
             await job.report(done=done, cursor=json.dumps(cursor, ensure_ascii=False).encode())
         if DROP not in job.plan.steps:
             await record_own_removal(self._meta, self._clock, bucket, current_until)
@@ -357,9 +350,7 @@ def _require_delivered(page: Sequence[Sighting], holder: Region) -> None:
 def _may_be_locked(remote: Held, local: Sighting, *, is_locked_here: bool) -> bool:
     if remote.dot != local.dot or not _is_same_or_newer(remote, local):
         return is_locked_here
-    if remote.is_locked is None:  # release 1.3 does not say whether a later edit was a lock
-        return is_locked_here or not all(covers(local.edits, dot) for dot in remote.edits)
-    return remote.is_locked
+    return remote.is_locked is not False
 
 
 def _is_same_or_newer(remote: Held, local: Sighting) -> bool:

@@ -11,14 +11,14 @@ from operator import itemgetter
 
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
+from dwd.base.ids import GroupId, RegionId, stamp_ms
 from dwd.meta.backlog_counter import LaggingBucket, ShardLag
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
 from dwd.meta.core.shard.replication.backlog_pages import sum_parts
 from dwd.meta.core.shard.replication.filters import fingerprint
-from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetBacklogs
+from dwd.meta.core.shard.replication.queries import GetBacklogs
 from dwd.meta.core.shard.replication.rows import Backlog, Feed, Share
 from dwd.regions.replication import shard_config
 from dwd.runtime.concurrency import iter_with_pauses
@@ -221,7 +221,7 @@ async def _count_feeds(
 
     The count is exact without `seconds`.
     """
-    if seconds is None or meta.version(CONTROL_GROUP) < BATCHES_VERSION:
+    if seconds is None:
         if all(_is_delivered(share, feed) for feed in share.feeds):
             return ()
         query = GetBacklogs(bucket=share.bucket, without_parked=without_parked)

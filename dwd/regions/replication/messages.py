@@ -9,7 +9,6 @@ from dataclasses import field
 from enum import IntEnum
 from typing import ClassVar
 
-from dwd.base import gates
 from dwd.base.crdt.register import Register
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -21,8 +20,6 @@ from dwd.regions.membership.ports import Ask
 OFFERED_MAX = 100
 """The maximum number of versions in one offer."""
 REASON_CHARACTERS_MAX = 300
-PIPELINING_VERSION = gates.PIPELINED_BLOCKS
-"""The first cluster version whose nodes accept pipelined blocks and support `SendBlock`."""
 
 
 @frozen
@@ -91,7 +88,7 @@ class Acknowledgement:
     offset: int = 0
     reason: str = ""
     accepts_early: bool = False
-    """Whether every node of the region supports `OfferPiece.early`."""
+    """Whether the region supports `OfferPiece.early`. Every region does, but release 1.5 still reads the field."""
 
 
 TAKEN = Acknowledgement(reception=Reception.TAKEN)

@@ -11,13 +11,13 @@ from itertools import accumulate
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_from_unix_ms
+from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import KIB, MIB
 from dwd.blocks.reader import KNOWN_LOST
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetParcel, GetParcels
+from dwd.meta.core.shard.replication.queries import GetParcel, GetParcels
 from dwd.meta.core.shard.replication.rows import Content, Parcel, SharedEntry, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.view import ControlView
@@ -176,7 +176,7 @@ class ObjectReplicator:
         """
         answers: dict[Slot, Acknowledgement] = {}
         small = [entry for entry in entries if entry.size < DELEGATED_BYTES_MIN and not entry.register.deleted]
-        if len(small) < BATCHED_VERSIONS_MIN or self.context.meta.version(CONTROL_GROUP) < BATCHES_VERSION:
+        if len(small) < BATCHED_VERSIONS_MIN:
             return answers
 
         async def send(batch: Sequence[SharedEntry]) -> None:
@@ -288,7 +288,7 @@ class ObjectReplicator:
 
         flow = (OfferPiece, self.has_time is None)
         async with aclosing(list_blocks(wanted.offset)) as blocks:
-            answer = await send_blocks(blocks, send, self.window, flow, pipelined=wanted.accepts_early)
+            answer = await send_blocks(blocks, send, self.window, flow)
         return WANTED if is_replaced else answer
 
     def _build_send_request(self, placed: PlacedBlock) -> SendBlock:

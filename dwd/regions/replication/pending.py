@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 
-from dwd.base import gates
-from dwd.base.errors import Conflict, VersionRefused
+from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
+from dwd.base.ids import GroupId, RegionId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.queries import CountPosition, Sighting, SurveyPending
 from dwd.regions.replication.lag import has_complete_feed
@@ -28,12 +27,9 @@ async def read_pending_page(
     """Returns a page of pending changes, which may be empty, and the position of the next page, if there is one.
 
     The pages include every change that was pending when the listing began, and still is. Raises Conflict if the bucket
-    was resharded meanwhile, Unavailable while a shard does not track what the region lacks, VersionRefused, and
-    whatever `MetaClient` raises.
+    was resharded meanwhile, Unavailable while a shard does not track what the region lacks, and whatever
+    `MetaClient` raises.
     """
-    if meta.version(CONTROL_GROUP) < gates.PENDING_CHANGES:
-        message = "unreplicated changes can be listed once the upgrade to 1.5 is finalized"
-        raise VersionRefused("geo.unsupported", message, hint="run `dwctl upgrade finalize`")
     await meta.refresh_view(deadline=deadline)
     shards = tuple(sorted(meta.holders(bucket)))
     position = after or ListPosition(shards=hash(shards), shard=shards[0])

@@ -51,7 +51,7 @@ class LentBlock:
     within: int
     salt: bytes
     block_ends: tuple[int, ...] = ()
-    """The end offsets of this block and some following ones. Release 1.2 does not send them."""
+    """The end offsets of this block and some following ones."""
 
 
 @frozen

@@ -16,7 +16,7 @@ from dwd.base import writers
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.crdt.register import Register, merge, needs_content
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import GroupId
 from dwd.base.regions import Region
 from dwd.base.versions import is_hidden_version
 from dwd.meta.client import MetaClient
@@ -25,7 +25,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, StageRemote
-from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, FindEntries, GetArrived
+from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
@@ -35,7 +35,6 @@ from dwd.regions.replication import partial, payload_codec, replacements
 from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.messages import (
     OFFERED_MAX,
-    PIPELINING_VERSION,
     TAKEN,
     WANTED,
     Acknowledgement,
@@ -220,10 +219,9 @@ class Receiver:
                 query = GetArrived(bucket=row.name, slot=one.slot, dot=one.register.dot, list_sizes=content.list_sizes)
                 arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
                 if arrived.offset < content.size:
-                    accepts_early = self._meta.version(CONTROL_GROUP) >= PIPELINING_VERSION
-                    wanted = replace(WANTED, offset=arrived.offset, accepts_early=accepts_early)
+                    wanted = replace(WANTED, offset=arrived.offset, accepts_early=True)
                     same_as = writers.read_writer(content.headers).source  # the version that an undo has returned
-                    if not same_as or self._meta.version(CONTROL_GROUP) < writers.VERSION:
+                    if not same_as:
                         return wanted
         command = MergeRemote(
             bucket=row.name,
@@ -270,7 +268,6 @@ class Receiver:
             and 0 < piece.length <= batcher.object_bytes_max
             and not command.storage_class
             and not is_hidden_version(command.slot)
-            and self._meta.version(CONTROL_GROUP) >= BATCHES_VERSION
         ):
             written = await payload_codec.store_in_bundle(context, batcher, target, piece, deadline=deadline)
             if isinstance(written, StoredBlock):

@@ -29,10 +29,7 @@ POLL_SECONDS_PER_BLOCK, POLL_SECONDS_MAX = 0.01, 1.0
 
 
 class StagingOrder:
-    """Orders the commits of the blocks that this node receives.
-
-    It is used only once the cluster has been upgraded to `PIPELINING_VERSION`.
-    """
+    """Orders the commits of the blocks that this node receives."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock

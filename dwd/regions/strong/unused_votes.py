@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import GroupId
 from dwd.base.strong_buckets import Pact
 from dwd.base.units import counted
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import NO_QUOTA, Holder
-from dwd.meta.core.shard.strong.commands import COUNT_VOTES_VERSION, CountUnusedVotes
+from dwd.meta.core.shard.strong.commands import CountUnusedVotes
 from dwd.meta.records import Records
 from dwd.regions.settings import DEFAULT_ROWS, DELETED_KEYS_MAX
 
@@ -75,8 +75,6 @@ class UnusedVotes:
         After a count has finished, the next call starts a new count unless the shards are known to be unchanged.
         """
         meta = self._meta
-        if meta.version(CONTROL_GROUP) < COUNT_VOTES_VERSION:
-            return
         positions: dict[GroupId, int] = {group: meta.position(group) for group in meta.holders(pact.bucket)}
         state = self._passes.get(pact.era)
         if state is not None and not state.left and state.positions == positions and all(positions.values()):

@@ -59,7 +59,7 @@ DATA = bytes(range(256)) * 2
 GRACE = float(ORPHAN_GRACE_SECONDS)
 LINGER_SHARE = 0.8
 TIMEOUT_SHARE = 0.15
-EARLIER_RELEASE = NodeId(2)
+REFUSING_NODE = NodeId(2)
 SETTLE_TURNS = 12
 """Turns of the loop after which every task waits for a message."""
 
@@ -367,7 +367,7 @@ class SimRebuilds:
 
     async def rebuild(self, node: NodeId, order: RebuildOrder, *, deadline: float) -> RebuildReport:
         world, reports = self._world, []
-        if node == EARLIER_RELEASE:
+        if node == REFUSING_NODE:
             raise VersionRefused("rpc.unknown_method", "not known")
 
         async def target() -> None:

@@ -1,8 +1,7 @@
-"""Batches return what single requests return, with few requests and reads, also from a node of release 1.3."""
+"""Batches return what single requests return, with few requests and reads."""
 
 import os
 from dataclasses import replace
-from enum import IntEnum
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -15,7 +14,6 @@ from dwd.blocks.devices import batches
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_keys
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.rpc import wire
 from dwd.blocks.store import encode_block
 from dwd.runtime import portable
 from tests.support.blocks.network import OWNER, fragment, one_device
@@ -71,8 +69,7 @@ async def test_block_is_not_returned_when_a_sound_fragment_has_other_bytes(tmp_p
         assert [b"".join(views) for views in results] == contents
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-async def test_remote_device_gives_the_same_answers_in_both_releases(tmp_path, monkeypatch, is_old):
+async def test_remote_device_writes_reads_and_lists_batches(tmp_path):
     async with one_device(tmp_path) as (cluster, remote, device):
         router = FragmentRouter(NodeTopology(cluster.topology, 1), cluster.wire.services[1], remote)
         puts = [fragment(number, device, purpose=Purpose.REPAIR) for number in range(300)]
@@ -80,21 +77,12 @@ async def test_remote_device_gives_the_same_answers_in_both_releases(tmp_path, m
         await device.volumes.flush()
         await device.put(puts[290:298])
         await device.delete([puts[0].key])
-        if is_old:
-            known, decode = IntEnum("Op", {op.name: op for op in wire.Op if op <= wire.Op.PURGE}), wire.decode_request
-
-            def decode_as_before(raw):
-                if raw[0] not in list(known):
-                    raise InvalidArgument("blocks.request", "invalid fragment request")
-                return decode(raw)
-
-            monkeypatch.setattr(wire, "decode_request", decode_as_before)
         reads = device.volumes.open_files.open_for_read = Mock(wraps=device.volumes.open_files.open_for_read)
         wanted = [(put.key, len(put.content)) for put in reversed(puts)]
         results = await batches.get_many(router, device.id, wanted, deadline=cluster.soon, purpose=Purpose.REPAIR)
         assert [bytes(got.content) for got in results[2:-1]] == [put.content for put in puts[297:0:-1]]
         assert [type(got) for got in (*results[:2], results[-1])] == [NotFound] * 3
-        assert reads.call_count == (297 if is_old else 2)
+        assert reads.call_count == 2
         keys = [*(put.key for put in puts), FragmentKey(puts[5].key.block, 200)]
         absent = await batches.list_absent(router, device.id, encode_keys(keys), deadline=cluster.soon)
         assert set(absent) == {keys[0], *keys[298:]}

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from structlog.testing import capture_logs
 
-from dwd.base.errors import Unavailable, VersionRefused
+from dwd.base.errors import Unavailable
 from dwd.base.ids import BlockId, DeviceId, GroupId, NodeId
 from dwd.blocks.pins.cluster import ClusterPins
 from dwd.blocks.pins.guard import DRAIN_WAIT_SECONDS_MAX, PinGuard
@@ -23,11 +23,6 @@ NODE = NodeId(1)
 QUERY = PinQuery(blocks=(BlockId(b"b" * 16),))
 PINNED = PinAnswer(pinned=QUERY.blocks)
 SILENCE = Unavailable("rpc.unavailable", "no connection")
-
-
-async def test_node_of_an_earlier_release_delays_nothing() -> None:
-    ask = AsyncMock(side_effect=VersionRefused("rpc.unknown_method", "unknown"))
-    assert await ClusterPins(lambda: {NODE: True}, ask, ManualClock()).ask(QUERY) == PinAnswer()
 
 
 async def test_silent_node_delays_collection_for_five_minutes() -> None:

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from dwd.api.s3.errors import s3_error
-from dwd.base import gates
 from dwd.base.blocks import Owner
 from dwd.base.errors import Busy
 from dwd.base.policy import Goal, Policy
@@ -82,7 +81,7 @@ def assess(cluster, row):
     ],
 )
 def test_setting_never_overrides_a_demand_for_two_copies(policy, settings, expected):
-    assert judge_one_node_writes("b", policy, Stored(settings), gates.ONE_NODE_WRITES) is expected
+    assert judge_one_node_writes("b", policy, Stored(settings)) is expected
 
 
 @pytest.mark.parametrize("noticed", [True, False])
@@ -163,7 +162,7 @@ async def test_conversion_never_writes_on_one_node(tmp_path):
 )
 async def test_what_if_and_failover_predict_what_happens_to_writes(disks, policy, outcome, commands):
     snapshot = (await build_world(2, disks=disks)).take_snapshot()
-    snapshot = replace(snapshot, policies={policy: ["b"]}, active_version=gates.ONE_NODE_WRITES)
+    snapshot = replace(snapshot, policies={policy: ["b"]})
     verdict = WhatIf(snapshot).judge(Loss(nodes=frozenset({2})))
     printed = [command.partition(" #")[0] for command in verdict.commands if "join-token" not in command]
     assert (verdict.outcome, printed) == (outcome, commands)
@@ -177,7 +176,7 @@ async def test_two_nodes_and_an_arbiter_keep_serving_at_their_defaults(lost):
     world = await build_world(2)
     world.add_node("a", [])
     world.choose_members()
-    snapshot = replace(world.take_snapshot(), active_version=gates.ONE_NODE_WRITES)
+    snapshot = world.take_snapshot()
     assert WhatIf(snapshot).judge(Loss(nodes=frozenset({lost}))).outcome is Outcome.SERVES
 
 

@@ -131,8 +131,7 @@ async def test_one_stale_fragment_fails_alone_when_it_came_with_others(tmp_path:
         assert [h.key.block for h in held] == [f.key.block for f in fragments if f.layout_epoch == 2]
 
 
-@pytest.mark.parametrize("mixed", [False, True], ids=["apart", "mixed, as older nodes send"])
-async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tmp_path: Path, mixed: bool) -> None:
+async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tmp_path: Path) -> None:
     async with one_device(tmp_path) as (cluster, remote, device):
         paced: list[int] = []
         pacer = cluster.wire.services[NodeId(2)].pacing.get_pacer(device.id)
@@ -146,13 +145,9 @@ async def test_repair_keeps_its_pace_and_reserve_when_it_comes_beside_clients(tm
         device.space.record_measurement(available=30_000_000, total=1_000_000_000, now=0.0)
         assert device._options.sizes(1_000_000_000).repair < 30_000_000 < device.space.reserve
         mine, repairs = fragment(1, device), fragment(2, device, purpose=Purpose.REPAIR)
-        if mixed:
-            puts = exchanged(FragmentServer(cluster.wire.services[NodeId(2)], cluster.clock), (mine, repairs))
-        else:
-            puts = asyncio.gather(
-                *(remote.put(NodeId(2), f, deadline=cluster.soon) for f in (mine, repairs)), return_exceptions=True
-            )
-        refused, stored = await puts
+        refused, stored = await asyncio.gather(
+            *(remote.put(NodeId(2), f, deadline=cluster.soon) for f in (mine, repairs)), return_exceptions=True
+        )
         assert isinstance(refused, NoSpace), "what is left is the reserve of repair"
         assert stored is None
         assert paced == [len(repairs.content)]

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from contextlib import closing
 from pathlib import Path
-from unittest.mock import Mock
 
 import apsw
 import pytest
 
 from dwd.base.errors import NoSpace
-from dwd.base.ids import CONTROL_GROUP, hex_id
-from dwd.base.json_form import to_json
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.control.commands import UpdateNode
 from dwd.meta.core.control.records.table import VERSION
@@ -20,16 +18,13 @@ from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.disk.report_worker import DiskReportWorker
-from dwd.meta.disk.shortages import KIND, DiskShortage, DiskShortages
 from dwd.meta.store import database
 from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
-from dwd.meta.versioned_cache import PreparedCache
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
 from tests.support.fakes.meta_group import SHARD, Group
 from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
-from tests.support.node.rows import node_row, topology
 
 BALLAST = Path("/ballast")
 BODY = b"x" * 200 * KIB
@@ -158,11 +153,3 @@ async def test_disk_is_measured_when_the_ballast_cannot_be_opened(tmp_path: Path
     disk = DiskMonitor(lambda: (KIB, MIB), OsFiles(), tmp_path)
     await disk.refresh(starting=True)
     assert disk.is_full
-
-
-def test_shortage_is_ignored_when_its_node_was_rolled_back() -> None:
-    nodes = (node_row(1, version_newest=19), node_row(2))
-    records = [Mock(path=f"{KIND}/{hex_id(row.node)}", body=to_json(DiskShortage(is_full=True))) for row in nodes]
-    view = Mock(records=lambda _: records, topology=lambda: topology(*nodes))
-    view.prepare = lambda _parts, compute: PreparedCache(compute)
-    assert list(DiskShortages(view).by_node()) == [2]

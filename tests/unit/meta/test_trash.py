@@ -9,14 +9,12 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.base import gates
 from dwd.base.errors import AlreadyExists, Conflict, NotFound, PermissionDenied, Unavailable
 from dwd.base.units import DAY_MS
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer
 from dwd.meta.core.control.commands import CreateUser, DeleteUser, Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.iam.entities import STS_USER
-from dwd.meta.core.migrations.commands import LowerVersion, SetVersion
 from dwd.meta.core.shard.changelog.commands import ReleaseHold, ScanVersions, SetHold
 from dwd.meta.core.shard.commands import Expired, ExpireVersions, Precondition
 from dwd.meta.core.shard.queries import ListVersions
@@ -315,16 +313,6 @@ async def test_key_of_a_deleted_bucket_goes_with_its_last_entry(store):
     assert store.meta.view.records("trash.")
     await expire_after(store, 8)
     assert not store.meta.view.records("trash.")
-    await assert_no_data(store)
-
-
-@story
-async def test_rollback_releases_the_data_and_then_keeps_none(store):
-    await put_and_delete(store, "k", "l")
-    store.site.apply(SHARD, LowerVersion(version=gates.TRASH - 1))
-    await put_and_delete(store, "m")
-    upgrade = SetVersion(version=gates.TRASH)
-    await store.meta.migrate(SHARD, upgrade, active=gates.TRASH - 1, deadline=store.site.soon(), fence=None)
     await assert_no_data(store)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -14,7 +13,6 @@ from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.cluster.decommission.rpc.certificates import Held
 from dwd.meta.core.control import read
 from dwd.meta.core.control.commands import (
-    AUTHORITIES_VERSION,
     DropAuthority,
     InitialiseCluster,
     StageAuthority,
@@ -259,15 +257,6 @@ async def test_nobody_signs_before_a_node_that_joined_late_trusts_it() -> None:
     await kind.run(job)
     assert STAGED.nodes[-1].name in job.blockers[0]
     assert job.proposed == [SwitchAuthority(name=NEW, old=OLD, nodes=tuple(row.node for row in STAGED.nodes))]
-
-
-async def test_nothing_is_proposed_that_an_old_binary_would_stop_at() -> None:
-    old = replace(BEFORE.nodes[0], version_newest=AUTHORITIES_VERSION - 1)
-    still = Still(replace(BEFORE, nodes=(old, *BEFORE.nodes[1:])), {row.node: follows(BEFORE) for row in BEFORE.nodes})
-    kind = RotateAuthorityKind(Nodes(still, still, ManualClock()), RING, ManualClock(), no_regions)
-    with pytest.raises(SafetyRefused) as caught:
-        await kind.plan({}, force=True)
-    assert old.name in caught.value.message
 
 
 class Patient(SoloJob):

@@ -13,7 +13,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Conflict
 from dwd.base.ids import CONTROL_GROUP, GroupId, LayoutEpoch
 from dwd.meta.core.apply import SetVersion
-from dwd.meta.core.control.commands import ApplyLayout, RetireLayouts
+from dwd.meta.core.control.commands import ApplyLayout
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.layouts import LAYOUTS_MAX
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -76,9 +76,6 @@ class Cluster:
     def shards(self) -> tuple[GroupId, ...]:
         return self.listed
 
-    def version(self, group: GroupId) -> int:
-        return self.groups[group].machine.version()
-
     async def control(self, command: Any, *, deadline: float) -> Receipt:
         return self.groups[CONTROL_GROUP].send(command)
 
@@ -92,8 +89,8 @@ class Cluster:
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, getattr(request, "param", NEWEST))
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    made = Cluster(tmp_path, NEWEST)
     yield made
     for group in made.groups.values():
         group.close()
@@ -158,18 +155,5 @@ async def test_nothing_retires_when_a_shard_appears_that_was_not_fenced(cluster:
     cluster.before_fence = lambda: setattr(cluster, "listed", (FIRST, SECOND))
     await cluster.worker.work()
     assert cluster.list_live_epochs() == [1, 2, 3]
-    await cluster.worker.work()
-    assert cluster.list_live_epochs() == [1, 3]
-
-
-@pytest.mark.parametrize("cluster", [21], indirect=True)
-async def test_layouts_retire_oldest_first_until_the_upgrade_is_finalized(cluster: Cluster) -> None:
-    cluster.change_disks()
-    cluster.change_disks()
-    assert await cluster.worker.work() is Progress.IDLE
-    cluster.put(FIRST, "unfenced", placed(3, 1))
-    with pytest.raises(Conflict, match="requires group version"):
-        await cluster.control(RetireLayouts(below=LayoutEpoch(3), keep=(LayoutEpoch(1),)), deadline=1)
-    cluster.activate(NEWEST)
     await cluster.worker.work()
     assert cluster.list_live_epochs() == [1, 3]

@@ -50,10 +50,6 @@ class Control:
     def leads(self, group: GroupId) -> bool:
         return self.leading and group == CONTROL_GROUP
 
-    def version(self, _group: GroupId) -> int:
-        """The version of release 1.4. test_layout_retirement.py covers later ones."""
-        return 21
-
     def shards(self) -> tuple[GroupId, ...]:
         return tuple(GroupId(group) for group in self.used)
 
@@ -244,9 +240,9 @@ async def test_layouts_retire_up_to_the_oldest_that_a_shard_names_after_all_are_
     assert control.proposed == [fence(1, 3), fence(2, 3), RetireLayouts(below=LayoutEpoch(3))]
 
 
-async def test_nothing_retires_while_a_shard_names_the_oldest() -> None:
+async def test_nothing_retires_while_shards_name_every_old_layout() -> None:
     control = Control(topology(layouts=layouts(3)))
-    control.used = {1: [{1: 1, 3: 5}], 2: [{3: 5}]}
+    control.used = {1: [{1: 1, 3: 5}], 2: [{2: 1, 3: 5}]}
     assert await retirer(control).work() is Progress.IDLE
     assert control.proposed == []
 
@@ -257,7 +253,7 @@ async def test_a_write_that_came_before_the_fence_keeps_its_layout() -> None:
     assert await retirer(control).work() is Progress.BUSY
     assert control.proposed == [fence(1, 3), RetireLayouts(below=LayoutEpoch(2))]
     control.proposed.clear()
-    control.used = {1: [{3: 5}, {1: 1, 3: 5}]}
+    control.used = {1: [{3: 5}, {1: 1, 2: 1, 3: 5}]}
     assert await retirer(control).work() is Progress.IDLE
     assert control.proposed == [fence(1, 3)]
 

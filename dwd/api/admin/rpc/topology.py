@@ -90,7 +90,6 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         rows = list(dict.fromkeys([*named, *(nodes_in_zone(topology, request.zone) if request.zone else ())]))
         if not rows:
             raise InvalidArgument("node.not_named", "no nodes were specified", hint="specify nodes, or pass --zone")
-        survival.assessor.require_version("maintenance")
         names = [row.name for row in rows]
         if not request.seconds:
             await survival.maintenance.end(rows, by=by)

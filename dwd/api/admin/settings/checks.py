@@ -55,7 +55,6 @@ def _require_achievable_goal(context: AdminContext, values: Values) -> None:
     goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta
     if goal is Goal.NONE:
         return
-    context.survival.assessor.require_version("a survival goal")
     if bucket:
         policies = {policy_of(row, values.stored): bucket for row in (meta.view.bucket(bucket),) if row}
     else:

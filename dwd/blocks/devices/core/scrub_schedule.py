@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.daily_window import ALWAYS, DailyWindow
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
@@ -58,8 +57,6 @@ WINDOW = Setting(
     per=Level.NODE,
     affects="Scheduled scrubs read only during this time of day, and faster to make up for it. It applies immediately.",
 )
-LIMITS_VERSION = gates.SCRUB_LIMITS
-"""The active version from which every node obeys the budget and the window."""
 YEAR_DAYS = 365
 ROTATING_RATE_MIN = 32 * MIB
 """The least bytes per second at which a scheduled pass reads a rotating disk: about a sixth of the disk's speed."""

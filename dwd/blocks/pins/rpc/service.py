@@ -19,7 +19,7 @@ SERVICE = "dwd.blocks.v1.Pins"
 async def query_peer_pins(channels: Channels, node: NodeId, query: PinQuery) -> PinAnswer:
     """Sends a pin query to another node, and returns its response.
 
-    Raises VersionRefused if the node's release has no pins, and another DwError if the node does not respond.
+    Raises DwError if the node does not respond.
     """
     method: Any = channels.to(node, ChannelKind.URGENT).unary_unary(f"/{SERVICE}/Ask")
     return decode_value(PinAnswer, await call(method, encode_value(query), seconds=ASK_SECONDS, mutation=False))

@@ -27,7 +27,7 @@ class ScannedTolerance:
 
 @frozen
 class NodeFacts:
-    """What a node reports about itself. Release 1.3 reports no machine, disks, keyring version or copies."""
+    """What a node reports about itself."""
 
     machine: str = ""
     data_disks: tuple[DiskSet, ...] = ()

@@ -10,18 +10,17 @@ from dwd.cluster.decommission.core.facts import GroupFacts
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.leaderships import Move
 from dwd.meta.core.membership import find_pinned_members
-from dwd.meta.core.vote_successor import can_hand_over_votes, find_vote_successor
+from dwd.meta.core.vote_successor import find_vote_successor
 from dwd.raft.core.types import Member
 from dwd.raft.core.vote_handover import with_only_voter
 
 
 def find_ready_mirror(topology: Topology, group: GroupFacts) -> Member | None:
     """Returns the mirror that could take the vote of the group's only voter now, or None."""
-    if group.leader not in group.voters or not can_hand_over_votes(topology, group.leader):
+    if group.leader not in group.voters:
         return None
     mirror = find_vote_successor(topology, group.group, group.configuration)
     is_ready = mirror is not None and mirror.node in (group.working - group.lagging) & eligible_nodes(topology)
@@ -63,8 +62,6 @@ def explain_kept_votes(topology: Topology, groups: Sequence[GroupFacts], going: 
 
 
 def _explain_kept_vote(topology: Topology, group: GroupFacts) -> str:
-    if not can_hand_over_votes(topology, group.leader):
-        return f"{node_name(topology, group.leader)} runs a release before 1.5"
     if topology.shard_map.resharding_of(group.group) is not None:
         return "a split or merge is running"
     if find_pinned_members(topology, group.group) is not None:

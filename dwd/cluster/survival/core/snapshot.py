@@ -71,8 +71,6 @@ class SurvivalSnapshot:
     """The devices that came up, and may lack fragments which the metadata still places on them."""
     lacks_layouts: bool = False
     """Whether blocks use a layout that is newer than `layout`."""
-    active_version: int = 0
-    """The control group's active version."""
 
     def list_running_nodes(self) -> frozenset[NodeId]:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)

@@ -205,7 +205,7 @@ class WriteCheck:
         is_small = capacity.layout.devices > 1 and capacity.layout.nodes <= one_node_writes.NODES_MAX
         if not (is_small and capacity.unreachable and capacity.writable.devices):
             return Permission.FORBIDDEN
-        return judge_one_node_writes(bucket, policy, self._snapshot.topology, self._snapshot.active_version)
+        return judge_one_node_writes(bucket, policy, self._snapshot.topology)
 
     def _find_writable(self, gone: Set[DeviceId]) -> Domains:
         """Returns the shape of the remaining writable devices. Equal losses on nodes of equal size share the work."""

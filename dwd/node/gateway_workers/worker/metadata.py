@@ -17,7 +17,6 @@ from dwd.base.clock import Clock
 from dwd.base.errors import NotFound, NotLeader
 from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId
 from dwd.meta import codec
-from dwd.meta.core import proposal_batch
 from dwd.meta.core.outcome import Outcome, decode_outcome
 from dwd.meta.core.query import Query
 from dwd.meta.freshness import Freshness
@@ -71,8 +70,7 @@ class DaemonPeer:
         return answer
 
     async def propose(self, _node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
-        is_accepted = self._databases.version(CONTROL_GROUP) >= proposal_batch.VERSION
-        if self._batcher is not None and is_accepted and len(payload) <= BATCH_BYTES:
+        if self._batcher is not None and len(payload) <= BATCH_BYTES:
             return await self._batcher.propose(group, payload, deadline=deadline)
         outcome, ambiguous = await self._propose_via_daemon(group, payload, deadline)
         return require_conclusive(outcome, ambiguous=ambiguous)

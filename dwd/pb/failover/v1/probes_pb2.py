@@ -24,45 +24,45 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/failover/v1/probes.proto\x12\x0f\x64wd.failover.v1\"r\n\x07\x41rrears\x12\x12\n\noperations\x18\x01 \x01(\x03\x12\r\n\x05\x62ytes\x18\x02 \x01(\x03\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x03\x12\x0e\n\x06parked\x18\x04 \x01(\x03\x12\x0f\n\x07span_ms\x18\x05 \x01(\x03\x12\x13\n\x0bis_estimate\x18\x06 \x01(\x08\"\xb5\x01\n\x0bObservation\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x15\n\rround_trip_ms\x18\x02 \x01(\x03\x12\x0f\n\x07trouble\x18\x03 \x01(\t\x12\x0b\n\x03phi\x18\x04 \x01(\x01\x12\x11\n\tsilent_ms\x18\x05 \x01(\x03\x12)\n\x07\x61rrears\x18\x06 \x01(\x0b\x32\x18.dwd.failover.v1.Arrears\x12\x0f\n\x07healing\x18\x07 \x01(\x08\x12\x12\n\nnoticed_ms\x18\x08 \x01(\x03\"\xcf\x01\n\x0cRegionReport\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x12\n\nat_unix_ms\x18\x02 \x01(\x03\x12\x32\n\x0cobservations\x18\x03 \x03(\x0b\x32\x1c.dwd.failover.v1.Observation\x12\x18\n\x10majority_unix_ms\x18\x04 \x01(\x03\x12\x10\n\x08lease_ms\x18\x05 \x01(\x03\x12\x13\n\x0bscan_age_ms\x18\x06 \x01(\x03\x12\x16\n\x0eis_catching_up\x18\x07 \x01(\x08\x12\x0e\n\x06\x62\x65hind\x18\x08 \x01(\t\"N\n\x07Outlook\x12\x13\n\x0bnow_unix_ms\x18\x01 \x01(\x03\x12.\n\x07reports\x18\x02 \x03(\x0b\x32\x1d.dwd.failover.v1.RegionReport\"\'\n\x05Probe\x12\x0f\n\x07missing\x18\x01 \x03(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\"\xa0\x01\n\x0eRegionStanding\x12\x0c\n\x04mark\x18\x01 \x01(\x03\x12)\n\x07\x61rrears\x18\x02 \x01(\x0b\x32\x18.dwd.failover.v1.Arrears\x12\x17\n\x0f\x61\x63\x63ounts_differ\x18\x03 \x01(\x08\x12\x10\n\x08stranded\x18\x04 \x03(\t\x12\x18\n\x10\x62ytes_per_second\x18\x05 \x01(\x03\x12\x10\n\x08\x63lashing\x18\x06 \x03(\t\"\x94\x01\n\x0b\x41skStanding\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0f\n\x07towards\x18\x02 \x03(\x03\x12\x0c\n\x04mark\x18\x03 \x01(\x03\x12\x16\n\x0ewithout_parked\x18\x04 \x01(\x08\x12\x18\n\x10without_accounts\x18\x05 \x01(\x08\x12\x13\n\x0b\x63heck_disks\x18\x06 \x01(\x08\x12\x0e\n\x06\x62ucket\x18\x07 \x01(\t\"W\n\x0cReturnStatus\x12%\n\x05phase\x18\x01 \x01(\x0e\x32\x16.dwd.failover.v1.Phase\x12\x0f\n\x07is_open\x18\x02 \x01(\x08\x12\x0f\n\x07lacking\x18\x03 \x01(\x03\"\x11\n\x0f\x41skReturnStatus\" \n\rActiveVersion\x12\x0f\n\x07version\x18\x01 \x01(\x03\"\x12\n\x10\x41skActiveVersion\"$\n\x10\x45ncodedInventory\x12\x10\n\x08\x64ocument\x18\x01 \x01(\x0c\"\x0e\n\x0c\x41skInventory\";\n\x08KeyState\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x10\n\x08in_vault\x18\x03 \x01(\x08\"D\n\tKeyStates\x12\'\n\x04keys\x18\x01 \x03(\x0b\x32\x19.dwd.failover.v1.KeyState\x12\x0e\n\x06shared\x18\x02 \x01(\x08\"\x0e\n\x0c\x41skKeyStates*^\n\x05Phase\x12\x11\n\rPHASE_CURRENT\x10\x00\x12\x15\n\x11PHASE_CATCHING_UP\x10\x01\x12\x15\n\x11PHASE_STANDING_IN\x10\x02\x12\x14\n\x10PHASE_OVERRIDDEN\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/failover/v1/probes.proto\x12\x0f\x64wd.failover.v1\"r\n\x07\x41rrears\x12\x12\n\noperations\x18\x01 \x01(\x03\x12\r\n\x05\x62ytes\x18\x02 \x01(\x03\x12\x0e\n\x06\x61ge_ms\x18\x03 \x01(\x03\x12\x0e\n\x06parked\x18\x04 \x01(\x03\x12\x0f\n\x07span_ms\x18\x05 \x01(\x03\x12\x13\n\x0bis_estimate\x18\x06 \x01(\x08\"\xca\x01\n\x0bObservation\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x15\n\rround_trip_ms\x18\x02 \x01(\x03\x12\x0f\n\x07trouble\x18\x03 \x01(\t\x12\x0b\n\x03phi\x18\x04 \x01(\x01\x12\x11\n\tsilent_ms\x18\x05 \x01(\x03\x12)\n\x07\x61rrears\x18\x06 \x01(\x0b\x32\x18.dwd.failover.v1.Arrears\x12\x0f\n\x07healing\x18\x07 \x01(\x08\x12\x12\n\nnoticed_ms\x18\x08 \x01(\x03\x12\x13\n\x0bis_outdated\x18\t \x01(\x08\"\xcf\x01\n\x0cRegionReport\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x12\n\nat_unix_ms\x18\x02 \x01(\x03\x12\x32\n\x0cobservations\x18\x03 \x03(\x0b\x32\x1c.dwd.failover.v1.Observation\x12\x18\n\x10majority_unix_ms\x18\x04 \x01(\x03\x12\x10\n\x08lease_ms\x18\x05 \x01(\x03\x12\x13\n\x0bscan_age_ms\x18\x06 \x01(\x03\x12\x16\n\x0eis_catching_up\x18\x07 \x01(\x08\x12\x0e\n\x06\x62\x65hind\x18\x08 \x01(\t\"N\n\x07Outlook\x12\x13\n\x0bnow_unix_ms\x18\x01 \x01(\x03\x12.\n\x07reports\x18\x02 \x03(\x0b\x32\x1d.dwd.failover.v1.RegionReport\"\'\n\x05Probe\x12\x0f\n\x07missing\x18\x01 \x03(\x03\x12\r\n\x05\x65poch\x18\x02 \x01(\x03\"\xa0\x01\n\x0eRegionStanding\x12\x0c\n\x04mark\x18\x01 \x01(\x03\x12)\n\x07\x61rrears\x18\x02 \x01(\x0b\x32\x18.dwd.failover.v1.Arrears\x12\x17\n\x0f\x61\x63\x63ounts_differ\x18\x03 \x01(\x08\x12\x10\n\x08stranded\x18\x04 \x03(\t\x12\x18\n\x10\x62ytes_per_second\x18\x05 \x01(\x03\x12\x10\n\x08\x63lashing\x18\x06 \x03(\t\"\x94\x01\n\x0b\x41skStanding\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0f\n\x07towards\x18\x02 \x03(\x03\x12\x0c\n\x04mark\x18\x03 \x01(\x03\x12\x16\n\x0ewithout_parked\x18\x04 \x01(\x08\x12\x18\n\x10without_accounts\x18\x05 \x01(\x08\x12\x13\n\x0b\x63heck_disks\x18\x06 \x01(\x08\x12\x0e\n\x06\x62ucket\x18\x07 \x01(\t\"W\n\x0cReturnStatus\x12%\n\x05phase\x18\x01 \x01(\x0e\x32\x16.dwd.failover.v1.Phase\x12\x0f\n\x07is_open\x18\x02 \x01(\x08\x12\x0f\n\x07lacking\x18\x03 \x01(\x03\"\x11\n\x0f\x41skReturnStatus\" \n\rActiveVersion\x12\x0f\n\x07version\x18\x01 \x01(\x03\"\x12\n\x10\x41skActiveVersion\"$\n\x10\x45ncodedInventory\x12\x10\n\x08\x64ocument\x18\x01 \x01(\x0c\"\x0e\n\x0c\x41skInventory\";\n\x08KeyState\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x10\n\x08in_vault\x18\x03 \x01(\x08\"D\n\tKeyStates\x12\'\n\x04keys\x18\x01 \x03(\x0b\x32\x19.dwd.failover.v1.KeyState\x12\x0e\n\x06shared\x18\x02 \x01(\x08\"\x0e\n\x0c\x41skKeyStates*^\n\x05Phase\x12\x11\n\rPHASE_CURRENT\x10\x00\x12\x15\n\x11PHASE_CATCHING_UP\x10\x01\x12\x15\n\x11PHASE_STANDING_IN\x10\x02\x12\x14\n\x10PHASE_OVERRIDDEN\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.failover.v1.probes_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PHASE']._serialized_start=1357
-  _globals['_PHASE']._serialized_end=1451
+  _globals['_PHASE']._serialized_start=1378
+  _globals['_PHASE']._serialized_end=1472
   _globals['_ARREARS']._serialized_start=49
   _globals['_ARREARS']._serialized_end=163
   _globals['_OBSERVATION']._serialized_start=166
-  _globals['_OBSERVATION']._serialized_end=347
-  _globals['_REGIONREPORT']._serialized_start=350
-  _globals['_REGIONREPORT']._serialized_end=557
-  _globals['_OUTLOOK']._serialized_start=559
-  _globals['_OUTLOOK']._serialized_end=637
-  _globals['_PROBE']._serialized_start=639
-  _globals['_PROBE']._serialized_end=678
-  _globals['_REGIONSTANDING']._serialized_start=681
-  _globals['_REGIONSTANDING']._serialized_end=841
-  _globals['_ASKSTANDING']._serialized_start=844
-  _globals['_ASKSTANDING']._serialized_end=992
-  _globals['_RETURNSTATUS']._serialized_start=994
-  _globals['_RETURNSTATUS']._serialized_end=1081
-  _globals['_ASKRETURNSTATUS']._serialized_start=1083
-  _globals['_ASKRETURNSTATUS']._serialized_end=1100
-  _globals['_ACTIVEVERSION']._serialized_start=1102
-  _globals['_ACTIVEVERSION']._serialized_end=1134
-  _globals['_ASKACTIVEVERSION']._serialized_start=1136
-  _globals['_ASKACTIVEVERSION']._serialized_end=1154
-  _globals['_ENCODEDINVENTORY']._serialized_start=1156
-  _globals['_ENCODEDINVENTORY']._serialized_end=1192
-  _globals['_ASKINVENTORY']._serialized_start=1194
-  _globals['_ASKINVENTORY']._serialized_end=1208
-  _globals['_KEYSTATE']._serialized_start=1210
-  _globals['_KEYSTATE']._serialized_end=1269
-  _globals['_KEYSTATES']._serialized_start=1271
-  _globals['_KEYSTATES']._serialized_end=1339
-  _globals['_ASKKEYSTATES']._serialized_start=1341
-  _globals['_ASKKEYSTATES']._serialized_end=1355
+  _globals['_OBSERVATION']._serialized_end=368
+  _globals['_REGIONREPORT']._serialized_start=371
+  _globals['_REGIONREPORT']._serialized_end=578
+  _globals['_OUTLOOK']._serialized_start=580
+  _globals['_OUTLOOK']._serialized_end=658
+  _globals['_PROBE']._serialized_start=660
+  _globals['_PROBE']._serialized_end=699
+  _globals['_REGIONSTANDING']._serialized_start=702
+  _globals['_REGIONSTANDING']._serialized_end=862
+  _globals['_ASKSTANDING']._serialized_start=865
+  _globals['_ASKSTANDING']._serialized_end=1013
+  _globals['_RETURNSTATUS']._serialized_start=1015
+  _globals['_RETURNSTATUS']._serialized_end=1102
+  _globals['_ASKRETURNSTATUS']._serialized_start=1104
+  _globals['_ASKRETURNSTATUS']._serialized_end=1121
+  _globals['_ACTIVEVERSION']._serialized_start=1123
+  _globals['_ACTIVEVERSION']._serialized_end=1155
+  _globals['_ASKACTIVEVERSION']._serialized_start=1157
+  _globals['_ASKACTIVEVERSION']._serialized_end=1175
+  _globals['_ENCODEDINVENTORY']._serialized_start=1177
+  _globals['_ENCODEDINVENTORY']._serialized_end=1213
+  _globals['_ASKINVENTORY']._serialized_start=1215
+  _globals['_ASKINVENTORY']._serialized_end=1229
+  _globals['_KEYSTATE']._serialized_start=1231
+  _globals['_KEYSTATE']._serialized_end=1290
+  _globals['_KEYSTATES']._serialized_start=1292
+  _globals['_KEYSTATES']._serialized_end=1360
+  _globals['_ASKKEYSTATES']._serialized_start=1362
+  _globals['_ASKKEYSTATES']._serialized_end=1376
 # @@protoc_insertion_point(module_scope)

@@ -85,6 +85,7 @@ class Observation(_message.Message):
     ARREARS_FIELD_NUMBER: _builtins.int
     HEALING_FIELD_NUMBER: _builtins.int
     NOTICED_MS_FIELD_NUMBER: _builtins.int
+    IS_OUTDATED_FIELD_NUMBER: _builtins.int
     region: _builtins.int
     round_trip_ms: _builtins.int
     trouble: _builtins.str
@@ -92,6 +93,7 @@ class Observation(_message.Message):
     silent_ms: _builtins.int
     healing: _builtins.bool
     noticed_ms: _builtins.int
+    is_outdated: _builtins.bool
     @_builtins.property
     def arrears(self) -> Global___Arrears: ...
     def __init__(
@@ -105,10 +107,11 @@ class Observation(_message.Message):
         arrears: Global___Arrears | None = ...,
         healing: _builtins.bool = ...,
         noticed_ms: _builtins.int = ...,
+        is_outdated: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears", "healing", b"healing", "noticed_ms", b"noticed_ms", "phi", b"phi", "region", b"region", "round_trip_ms", b"round_trip_ms", "silent_ms", b"silent_ms", "trouble", b"trouble"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears", "healing", b"healing", "is_outdated", b"is_outdated", "noticed_ms", b"noticed_ms", "phi", b"phi", "region", b"region", "round_trip_ms", b"round_trip_ms", "silent_ms", b"silent_ms", "trouble", b"trouble"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -724,7 +724,7 @@ class SnapshotRequest(_message.Message):
     """0 to start; a header's for that very copy"""
     offset: _builtins.int
     ranged: _builtins.bool
-    """false: everything from the offset on"""
+    """always true; release 1.5 would otherwise send everything from the offset on"""
     length: _builtins.int
     """0: only the header"""
     page_hashes: _builtins.bytes

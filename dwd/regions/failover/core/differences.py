@@ -95,9 +95,6 @@ def _compare_second_factors(direction: Direction, source: Inventory, target: Inv
     """Yields warnings about those who need a second factor in the source, but can operate the target without one."""
     wanted, present = source.sections.get(SECOND_FACTORS, {}), target.sections.get(SECOND_FACTORS, {})
     required = f"{direction.source.name} requires a second factor"
-    if not target.digest_section(SECOND_FACTORS) and set(wanted.values()) - {NO_FACTOR}:
-        problem = f"{required}, but the release of {direction.target.name} cannot"
-        yield direction.report(SECOND_FACTORS, problem, "dwctl upgrade plan RELEASE")
     exposed = [who for who in sorted(wanted) if present.get(who, present.get(who.rpartition("/")[0])) == NO_FACTOR]
     for factor, command in _ADD_FACTOR.items():
         if people := [who for who in exposed if wanted[who] == factor]:
@@ -109,7 +106,7 @@ def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *,
     counterparts = {key.name: key for key in target.keys.keys}
     for key in source.keys.keys:
         counterpart = counterparts.get(key.name)
-        if counterpart and is_stale and source.keys.shared and target.keys.shared:  # the stored state may be outdated
+        if counterpart and is_stale:  # the stored state may be outdated
             counterpart = replace(counterpart, enabled=key.enabled)
         if counterpart and key.enabled and not counterpart.enabled:  # enabling a key is never suggested
             region, difference = direction.source, describe_difference(counterpart, key)

@@ -49,12 +49,8 @@ class RegionFacts:
     """The `regions.when_cut_off` policy in force."""
     outage: str = ""
     """Why the region cannot serve all its data, or an empty string."""
-    is_derived: bool = False
-    """Whether the region runs release 1.3, so that the asking region has derived these facts."""
-    unasked_buckets: tuple[str, ...] = ()
-    """The strong buckets for which `absent_voters` could not be derived."""
     trials: TrialReport | None = None
-    """What the region has tried. The asking region adds it, unless the region's release has no trials."""
+    """What the region has tried. The asking region adds it."""
 
     @property
     def is_failing(self) -> bool:

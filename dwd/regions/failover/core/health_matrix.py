@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.failovers import Partition, Risk
@@ -186,23 +185,16 @@ class Matrix:
         missing = sum(probe.silent_ms >= seconds * 1000 for probe in probes)
         return 2 * missing > len(self.names) and not any(probe.is_reachable for probe in probes)
 
-    def choose_failover_target(self, region: Region, *, by_votes: bool = True) -> Region | None:
+    def choose_failover_target(self, region: Region) -> Region | None:
         """Returns the best failover target for `region` among the active regions not known to be down."""
-        config = self.federation.charter if by_votes else replace(self.federation.charter, pacts=())
+        config = self.federation.charter
         active = (peer for peer in config.rank_failover_targets(region) if peer.state is RegionState.ACTIVE)
         return next((peer for peer in active if not peer.seeding and peer.name not in self.list_unreachable()), None)
 
     def should_take_over(self, region: Region) -> bool:
-        """Returns whether an automatic failover of `region` is due, with the local region as its target.
-
-        Release 1.1 ranks the targets differently. If the preferred target runs that release, it may not consider itself
-        the target, and never act. As a fallback, the region that 1.1 would choose also takes over, but only after twice
-        the usual delay.
-        """
+        """Returns whether an automatic failover of `region` is due, with the local region as its target."""
         own, seconds = self.federation.own, self.federation.charter.auto_failover_seconds
-        if self.choose_failover_target(region) == own:
-            return self.is_lost(region, seconds)
-        return self.choose_failover_target(region, by_votes=False) == own and self.is_lost(region, 2 * seconds)
+        return self.choose_failover_target(region) == own and self.is_lost(region, seconds)
 
     def _explain_waiting(self, region: Region) -> list[str]:
         """Explains why a forcibly failed-over (fenced) region stays closed, or why a lost one is not failed over."""
@@ -225,6 +217,8 @@ def _list_problems(reporter: str, seen: Observation) -> list[str]:
     if seen.trouble:
         silence = format_duration(seen.silent_ms / 1000)
         lines.append(f"unreachable from {reporter} for {silence} (phi {seen.phi:.0f}, {seen.trouble})")
+    elif seen.is_outdated:
+        lines.append(f"too old to replicate with {reporter}: upgrade it to 1.5 or later, and finalize that")
     elif seen.healing:
         lines.append(f"reachable from {reporter} again, but their Merkle trees are not yet verified to match")
     if backlog is not None and backlog.age_ms > LAG_MS_MAX:

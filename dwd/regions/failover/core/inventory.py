@@ -46,7 +46,7 @@ class Inventory:
     oversized: Mapping[str, str] = field(default_factory=dict)
     """The digest of each section that was too large for `sections`."""
     facts: RegionFacts | None = None
-    """The region's present state. It is None in a stored inventory, and in one from release 1.3."""
+    """The region's present state. It is None in a stored inventory."""
     weaknesses: tuple[Weakness, ...] = ()
 
     def digest_section(self, name: str) -> str:

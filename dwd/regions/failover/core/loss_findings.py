@@ -49,7 +49,7 @@ def find_trial_gaps(direction: Direction, trials: TrialReport | None) -> Iterato
     """Yields a finding for each read or write that the target has failed at, or has not tried."""
     target = direction.target.name
     if trials is None:
-        yield direction.report(TRIALS, describe_age(target, None), "dwctl upgrade plan RELEASE", warn=False)
+        yield direction.report(TRIALS, describe_age(target, None), "dwctl failover readiness", warn=False)
         return
     for gap in trials.gaps:
         yield direction.report(TRIALS, f"{target} {gap.problem}", gap.command)

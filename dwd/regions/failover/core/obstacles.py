@@ -45,7 +45,7 @@ def find_replication_obstacles(direction: Direction, backlog: Arrears) -> Iterat
 def find_unknown_changes(direction: Direction, source: RegionFacts, target: RegionFacts) -> Iterator[Finding]:
     """Yields a finding if the target may lack changes that no backlog shows."""
     names, command = (direction.source.name, direction.target.name), "dwctl geo status # shows the cause"
-    if not source.are_backlogs_complete and not source.is_derived:  # release 1.3 reports the sum, which is checked
+    if not source.are_backlogs_complete:
         problem = f"{names[0]} could not count the unreplicated changes of every bucket"
         yield direction.report("lag", problem, command, run_in=names[0])
     if source.accounts_digest != target.accounts_digest:

@@ -282,9 +282,6 @@ def _check_strong(loss: _Loss, pact: Pact, server: Region) -> Iterator[Finding]:
     if pact.state is not PactState.ACTIVE:
         yield _find(Outcome.UNKNOWN, "strong consistency is being turned on or off, which needs all its regions")
     elif len(voting) >= pact.majority and server in voting:
-        if pact.bucket in loss.facts[server.name].unasked_buckets:
-            text = "it is strong, and its regions run an older release, which does not report who can vote"
-            yield _find(Outcome.UNKNOWN, text)
         yield from _check_second_copy(loss, pact, server)
     elif waited_for:
         yield _find(Outcome.UNKNOWN, f"it is strong, and reads and writes stop until {waited_for} can vote again")

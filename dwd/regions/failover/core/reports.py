@@ -57,6 +57,8 @@ class Observation:
     """True if the region was unreachable, and anti-entropy has not found it in sync since."""
     noticed_ms: int = 0
     """The `silent_ms` of the first of the probes that have failed in a row. It is set only under a lag limit."""
+    is_outdated: bool = False
+    """Whether the reporter refuses to replicate with the region, because that has not finalized release 1.5."""
 
     @property
     def is_reachable(self) -> bool:
@@ -125,6 +127,7 @@ class Outlook:
                 probe.is_reachable,
                 probe.arrears,
                 probe.healing,
+                probe.is_outdated,
                 report.lease_ms,
                 report.is_catching_up,
                 bool(report.behind),

@@ -150,7 +150,7 @@ def build_report(
 def describe_age(region: str, report: TrialReport | None) -> str:
     """Returns a sentence that says when the region last tried to serve."""
     if report is None:
-        return f"{region} has tried no reads or writes, because its release cannot; only its state was judged"
+        return f"{region} has tried no reads or writes; only its state was judged"
     if report.newest_ms is None or report.oldest_ms is None:
         return f"{region} has tried no reads or writes{' yet' if report.gaps else ', because it replicates no bucket'}"
     newest, oldest = _format_age(report.newest_ms), _format_age(report.oldest_ms)

@@ -14,7 +14,7 @@ from functools import partial
 
 from dwd.base.blocks import Owner
 from dwd.base.errors import Corrupt, InvalidArgument, NoSpace, Unavailable
-from dwd.base.ids import BLOCK_ID_BYTES, CONTROL_GROUP, BlockId, GroupId, hex_id
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, GroupId, hex_id
 from dwd.base.policy import Policy
 from dwd.base.settings.keys import split_key
 from dwd.base.units import KIB, MIB, join_first_few
@@ -71,7 +71,7 @@ class DependencyTrials:
 
     async def _group_by_policy(self, survey: Survey) -> _Users:
         """Resolves the settings only once for all buckets that have the same policy and no settings of their own."""
-        topology, version = self._meta.view.topology(), self._meta.version(CONTROL_GROUP)
+        topology = self._meta.view.topology()
         classes = ["", *(name for name in CLASS_PLACES if self._find_class_place(name))]
         configured = {split_key(row.name)[1].bucket async for row in iter_with_pauses(topology.settings)}
         resolved: dict[tuple[Policy, str], tuple[Permission, list[Policy]]] = {}
@@ -80,7 +80,7 @@ class DependencyTrials:
             key = row.policy, row.name if row.name in configured else ""
             if key not in resolved:
                 policies = [policy_for(self._context, row, storage_class) for storage_class in classes]
-                resolved[key] = judge_one_node_writes(row.name, policies[0], topology, version), policies
+                resolved[key] = judge_one_node_writes(row.name, policies[0], topology), policies
             permission, policies = resolved[key]
             for storage_class, policy in zip(classes, policies, strict=True):
                 users[policy, permission].setdefault(row.name, Target(row, PROBE_KEY, storage_class))

@@ -13,7 +13,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region
 from dwd.regions.failover.core.trial_results import Gap, TrialReport
 from dwd.regions.failover.messages import AskTrials, EncodedTrials
-from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.regions.membership.ports import Links
 
 TIME_SHARE = 0.7
 """The share of the asker's time that the trials may take. The rest is for the link."""
@@ -29,7 +29,7 @@ class TrialExchange:
         links.serve(AskTrials, self._serve)
 
     async def fetch(self, region: Region, own: Region, seconds: float, age_ms_max: int) -> TrialReport | None:
-        """Returns the region's report, or None if its release has no trials. A failure to get it is a gap."""
+        """Returns the region's report, or None if this node runs no trials. A failure to get it is a gap."""
         if self.run is None:
             return None
         request = AskTrials(time_limit_ms=int(seconds * TIME_SHARE * 1000), age_ms_max=age_ms_max)
@@ -43,8 +43,7 @@ class TrialExchange:
         except InvariantViolation:
             raise
         except DwError as error:
-            if (code := error.code) == UNKNOWN_METHOD:
-                return None
+            code = error.code
         except TimeoutError:
             code = "rpc.deadline"
         except Exception as error:  # noqa: BLE001 - a bug in a trial must not stop a failover

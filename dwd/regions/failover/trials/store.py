@@ -1,7 +1,4 @@
-"""Stores the results of readiness trials and their budget in the control group, so that all nodes share them.
-
-The records need no version gate: earlier releases read records only by kind, so they never see these.
-"""
+"""Stores the results of readiness trials and their budget in the control group, so that all nodes share them."""
 
 from __future__ import annotations
 

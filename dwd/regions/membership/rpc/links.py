@@ -42,7 +42,7 @@ from dwd.net.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
 from dwd.net.rpc.guard import peer_of
 from dwd.net.rpc.options import channel_options
 from dwd.net.rpc.server import RpcServer
-from dwd.regions.membership.admission import APPLY, SERVICE, RegionAdmission
+from dwd.regions.membership.admission import APPLY, JOIN_METHODS, SERVICE, RegionAdmission
 from dwd.regions.membership.endpoints import EndpointSelector
 from dwd.regions.membership.messages import Application, AskNodeId, CharterNews, Greeting, NodeIdReply
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Audience, R
@@ -206,15 +206,13 @@ class GrpcLinks:
         raise _make_unreachable_error(region, first_failure)
 
     def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
-        self.serve_join_method(APPLY, handler)
-
-    def serve_join_method(self, path: str, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
         """Registers a handler for join requests. The handler is passed the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))
 
-        self._add_unary_method(path.rpartition("/")[2], handle_join_request)
+        for path in JOIN_METHODS:
+            self._add_unary_method(path.rpartition("/")[2], handle_join_request)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata = encode_value(request), self._build_call_metadata()
@@ -388,7 +386,7 @@ class GrpcLinks:
 
 
 async def send_join_request(
-    token: JoinToken, application: Application, clock: Clock, *, deadline: float, path: str = APPLY
+    token: JoinToken, application: Application, clock: Clock, *, deadline: float
 ) -> CharterNews:
     """Sends a join request to the region that issued the token. Raises that region's error, or Unavailable."""
     last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
@@ -397,7 +395,7 @@ async def send_join_request(
             last_error = _make_inviter_error(address, why)
             continue
         async with _dial(address, token.credential) as channel:
-            method: Any = channel.unary_unary(path)
+            method: Any = channel.unary_unary(APPLY)
             try:
                 seconds = deadline - clock.monotonic()
                 return decode_value(

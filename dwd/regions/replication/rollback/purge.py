@@ -22,14 +22,14 @@ from dwd.base.crdt.clock import covers, lowest_dot, next_dot, region_of
 from dwd.base.crdt.register import NO_DOT, Ruling, overwrite
 from dwd.base.errors import Conflict, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.base.strong_buckets import Pact, PactState
 from dwd.base.versions import NULL_VERSION, conflict_version_id, is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, Copy, MergeRemote
+from dwd.meta.core.shard.replication.commands import Copy, MergeRemote
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import HERE, SharedEntry
 from dwd.meta.core.shard.strong.commands import GetPactMarks
@@ -249,11 +249,9 @@ class Purge:
         return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
-        if pact := self.meta.view.get_strong_config(self.row.name):
-            # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
-            if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._has_initial_data(pact):
-                await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
-                _PURGED.add(len(gone))
+        if self.meta.view.get_strong_config(self.row.name):
+            await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)
+            _PURGED.add(len(gone))
             return
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in gone), deadline=self._new_deadline()

@@ -32,7 +32,7 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
 from dwd.objects.old_disks import BEHIND, old_disks_error
-from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience, Links
+from dwd.regions.membership.ports import Ask, Audience, Links
 from dwd.regions.replication.lag import read_backlogs
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, SENT_UNCOUNTED, awaited_count
 from dwd.runtime.concurrency import for_each_concurrent
@@ -327,12 +327,7 @@ class Watermarks:
 
     async def _send_watermark(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
         """Sends a watermark to the peer, and returns the highest one that the peer has received from this region."""
-        try:
-            return await self._links.ask(peer, TellWatermark(watermark=watermark), deadline=deadline)
-        except DwError as error:
-            if error.code != UNKNOWN_METHOD:
-                raise
-            return WatermarkAnswer(heard=Watermark())
+        return await self._links.ask(peer, TellWatermark(watermark=watermark), deadline=deadline)
 
     async def _handle_watermark(self, asker: Region, ask: TellWatermark) -> WatermarkAnswer:
         if asker.witness:

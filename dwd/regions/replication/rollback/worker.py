@@ -13,7 +13,6 @@ from dataclasses import dataclass, field
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId
@@ -30,7 +29,7 @@ from dwd.regions.replication.anti_entropy import AntiEntropy, SyncCheck
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.rollback.purge import Purge
 from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Behind, Watermark, Watermarks
-from dwd.regions.replication.shard_config import read_replication_states, try_get_replication
+from dwd.regions.replication.shard_config import try_get_replication
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
@@ -142,10 +141,7 @@ class RollbackWatch:
         if position := self._meta.position(group):
             return position
         deadline = self._clock.monotonic() + LOCAL_SECONDS
-        if self._meta.version(CONTROL_GROUP) >= gates.CHANGED_SHARES:
-            return (await self._meta.read_group(group, ListChangedShares(), deadline=deadline)).index
-        shares = await read_replication_states(self._meta, group, deadline=deadline)
-        return sum(share.head for share in shares.values())
+        return (await self._meta.read_group(group, ListChangedShares(), deadline=deadline)).index
 
     async def _catch_up(self, own: Region, peer: Region, behind: Behind, state: _PeerState) -> None:
         try:

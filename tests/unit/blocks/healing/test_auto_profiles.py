@@ -52,7 +52,7 @@ class Site:
         self.cluster, self.shard, self.store = cluster, Shard(), cluster.stores[1]
         self.profile, self.draining, self.nearly_full = "auto", set(), set()
         self.topology, self.passes = NodeTopology(cluster.topology, 1), Passes(cluster.clock)
-        self.settings, self.version, self.standing = {}, 20, NodeStanding.ACTIVE
+        self.settings, self.standing = {}, NodeStanding.ACTIVE
         self.restart()
 
     def restart(self):
@@ -68,7 +68,7 @@ class Site:
             bucket=lambda name: SimpleNamespace(name=name, policy=Policy(profile=self.profile)),
             has_records=lambda _: False,
         )
-        profiles = AutoProfiles(view=view, topology=self.topology, store=self.store, get_version=lambda: self.version)
+        profiles = AutoProfiles(view=view, topology=self.topology, store=self.store)
         self.queue = HealQueue(clock)
         common = {"topology": self.topology, "catalogue": self.shard, "clock": clock}
         inventory = Inventory(meta=self.shard, profiles=profiles, passes=self.passes, clock=clock)
@@ -201,17 +201,15 @@ async def test_no_more_conversions_are_tried_while_many_wait_for_space(site, mon
     assert (len(site.queue), site.walker.summarize_protection().underprotected_blocks) == (0, 2)
 
 
-@pytest.mark.parametrize(("version", "setting"), [(19, "on"), (20, "off")])
-async def test_only_blocks_that_do_not_fit_are_converted_during_an_upgrade_or_when_turned_off(site, version, setting):
-    disabled = (version, {"blocks.auto_convert@bucket/b": setting})
-    site.version, site.settings = disabled
+async def test_only_blocks_that_do_not_fit_are_converted_when_turned_off(site):
+    site.settings = {"blocks.auto_convert@bucket/b": "off"}
     await site.put("none")
     assert await site.heal() == "none"
     stored = site.walker.summarize_protection()
     assert (stored.single_copy_blocks, stored.underprotected_blocks, stored.is_recounting) == (1, 0, False)
-    site.version, site.settings = 20, {}
+    site.settings = {}
     assert await site.heal() == "rs-2-2"
-    site.version, site.settings = disabled
+    site.settings = {"blocks.auto_convert@bucket/b": "off"}
     site.stop_writing_to(4, drained=True)
     assert await site.heal() == "replica-3"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -392,13 +391,10 @@ async def test_plan_lines_state_what_stored_blocks_tolerate_and_do_not_change_wi
         assert "tolerate 0 more failures" in plan.estimates[-1]
 
 
-@pytest.mark.parametrize("is_finalized", [True, False])
-async def test_job_reports_its_time_left_once_every_node_can_read_it(tmp_path, monkeypatch, is_finalized):
+async def test_job_reports_its_time_left(tmp_path, monkeypatch):
     monkeypatch.setattr(profile_job, "SCAN_ROWS", 20)
     async with bench_of(tmp_path) as bench:
         bench.upgrade()
-        if not is_finalized:
-            bench.version = lambda _: profile_job.TIME_LEFT_VERSION - 1
         await bench.put("large", *[140_000] * 60)
         job, cursors, converted = await job_for(bench, profile="replica-3"), [], []
         bench.kind._clock = SimpleNamespace(monotonic=lambda: bench.cluster.clock.monotonic() + 100 * len(converted))
@@ -416,7 +412,4 @@ async def test_job_reports_its_time_left_once_every_node_can_read_it(tmp_path, m
         await job.to_the_end()
         done, cursor = cursors[0]
         seconds = _read_time_left(SimpleNamespace(kind="bucket.profile", cursor=cursor))
-        if is_finalized:
-            assert 0.25 < seconds / (100 * (60 - done)) < 4  # a third of 60 random IDs is a rough sample
-        else:
-            assert (seconds, "seconds_left" in json.loads(cursor)) == (None, False)
+        assert 0.25 < seconds / (100 * (60 - done)) < 4  # a third of 60 random IDs is a rough sample

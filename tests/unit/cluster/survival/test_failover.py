@@ -233,14 +233,6 @@ async def test_bad_input_is_refused_with_a_hint(kind: str, arguments: dict[str, 
 
 
 @virtual
-async def test_nothing_is_failed_over_while_a_daemon_might_ignore_it() -> None:
-    at = site()
-    at.version = 14
-    with pytest.raises(Conflict, match="requires group version 15"):
-        await at.start("failover.node", {"node": "n1"})
-
-
-@virtual
 async def test_the_second_operator_is_told_who_came_first() -> None:
     at = site()
     first = await at.start("failover.zone", {"zone": "z1"})

@@ -6,7 +6,6 @@ from dataclasses import replace
 
 import pytest
 
-from dwd.base import gates
 from dwd.base.ids import NodeId, ReplicaId
 from dwd.base.policy import Policy
 from dwd.cluster.failover.core.preflight import run_preflight_checks
@@ -16,6 +15,7 @@ from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.pins import encode_pin, make_pin_from_members, pin_setting_name
+from dwd.meta.core.versions import NEWEST
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.cluster.survival.site import site
@@ -29,7 +29,7 @@ MEMBERS = Configuration(
 )
 
 
-def take_snapshot(*commands, version=gates.VOTE_HANDOVER, standing=NodeStanding.ACTIVE, **facts):
+def take_snapshot(*commands, standing=NodeStanding.ACTIVE, **facts):
     async def take():
         at = site(("z1", "z2"), stored="replica-2", shards=1)
         for command in commands:
@@ -38,7 +38,7 @@ def take_snapshot(*commands, version=gates.VOTE_HANDOVER, standing=NodeStanding.
 
     snapshot = run_mortally(take())
     voter, mirror = snapshot.topology.nodes
-    nodes = (replace(voter, version_newest=version), replace(mirror, standing=standing))
+    nodes = (replace(voter, version_newest=NEWEST), replace(mirror, standing=standing))
     facts = {"configuration": MEMBERS, "working": frozenset({VOTER, MIRROR}), **facts}
     groups = tuple(replace(group, **facts) for group in snapshot.groups)
     return replace(snapshot, topology=replace(snapshot.topology, nodes=nodes), groups=groups)
@@ -67,7 +67,6 @@ PIN = SetSetting(name=pin_setting_name(1), value=encode_pin(make_pin_from_member
         ((), {"lagging": frozenset({MIRROR})}, "behind"),
         ((), {"working": frozenset({VOTER})}, "down"),
         ((), {"standing": NodeStanding.DRAINING}, "drained"),
-        ((), {"version": gates.VOTE_HANDOVER - 1}, "n1 runs a release before 1.5"),
         ((PIN,), {}, "the vote of group 1 cannot be handed over: the members are pinned"),
     ],
 )

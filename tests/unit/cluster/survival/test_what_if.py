@@ -23,6 +23,8 @@ from dwd.pb.admin.v1 import admin_pb2 as pb
 from tests.sim.survival.world import COMMIT, SHARD
 from tests.support.survival_worlds import build_world
 
+ALLOW_ONE_NODE_WRITES = "dwctl settings set blocks.one_node_writes=on # repair adds the second copy later"
+
 
 def judge(snapshot, *nodes):
     return WhatIf(snapshot).judge(Loss(nodes=frozenset(nodes)))
@@ -72,14 +74,14 @@ async def test_second_node_protects_the_metadata_only_while_it_is_caught_up():
 async def test_writes_stop_without_the_second_of_two_nodes(disks):
     verdict = judge((await build_world(2, disks=disks)).take_snapshot(), 2)
     assert (verdict.outcome, verdict.reads_continue) == (Outcome.RECOVERABLE, True)
-    assert verdict.commands == ("dwctl node remove n2 --force",)
+    assert verdict.commands == (ALLOW_ONE_NODE_WRITES,)
 
 
 async def test_writes_depend_on_a_second_node_before_the_layout_has_it():
     world = await build_world(1)
     world.add_node("a", [1])
     verdict = judge(world.take_snapshot(), 2)
-    assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwctl node remove n2 --force",))
+    assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, (ALLOW_ONE_NODE_WRITES,))
 
 
 async def test_bucket_with_a_fixed_profile_needs_a_new_node():

@@ -10,7 +10,6 @@ from dataclasses import replace
 
 import pytest
 
-from dwd.base.errors import SafetyRefused
 from dwd.base.ids import LogIndex, NodeId, ReplicaId, Term
 from dwd.raft.core.messages import Append, Heartbeat, Message, ReadReply, ReadRequest, SnapshotOffer
 from dwd.raft.core.tree import list_descendants_by_level
@@ -68,26 +67,6 @@ def test_every_learner_has_one_parent_of_a_lower_id(count: int, fan_out: int) ->
 
 def test_leader_feeds_everybody_when_the_group_is_at_the_threshold() -> None:
     assert fed_by(grown(13), 1) == set(range(2, 17))
-
-
-def test_leader_feeds_everybody_when_a_member_may_know_no_relays() -> None:
-    many = grown()
-    many.nodes[1].allow_relays(allowed=False)
-    many.tick(PATIENCE)
-    assert (fed_by(many, 1), fed_by(many, 4), fed_by(many, 6)) == (set(range(2, 18)), set(), set())
-
-
-def test_group_stays_readable_to_earlier_releases_when_a_member_may_run_one() -> None:
-    single = Single(members(1, learners=63))
-    single.tick()
-    one_more = Member(node=NodeId(65), replica=ReplicaId(65), role=MemberRole.LEARNER)
-    for allowed in (False, True):
-        single.node.allow_relays(allowed=allowed)
-        change = ConfigurationChange(kind=ChangeKind.ADD_LEARNER, member=one_more)
-        single.node.propose_configuration(ProposalId(1), change, unix_ms=1)
-        single.settle()
-        assert len(single.node.status().configuration.members) == 64 + allowed
-    assert [type(refused.error) for effects in single.effects for refused in effects.refused] == [SafetyRefused]
 
 
 def test_all_follow_and_are_known_when_the_leader_feeds_only_the_top() -> None:

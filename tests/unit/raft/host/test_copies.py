@@ -82,10 +82,9 @@ def request(
     token: int = 0,
     offset: int = 0,
     index_min: int = 0,
-    length: int | None = None,
+    length: int = RANGE_BYTES,
     page_hashes: bytes = b"",
 ) -> SnapshotRequest:
-    """Ranged if there is a length."""
     return SnapshotRequest(
         group=GroupId(group),
         source=ReplicaId(1),
@@ -93,8 +92,7 @@ def request(
         index_min=LogIndex(index_min),
         token=token,
         offset=offset,
-        ranged=length is not None,
-        length=length or 0,
+        length=length,
         page_hashes=page_hashes,
     )
 

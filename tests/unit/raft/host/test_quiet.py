@@ -175,7 +175,7 @@ def test_read_keeps_its_deadline_when_the_leader_is_cut_off(run):
     run(scenario)
 
 
-def test_cluster_keeps_ticking_beside_a_node_of_an_earlier_release(run):
+def test_cluster_keeps_ticking_beside_a_node_that_stays_active(run):
     async def scenario(cluster):
         cluster.alter = lambda source, parcel: (
             replace(parcel, activity=Activity.ACTIVE) if source == 3 and isinstance(parcel, Beat) else parcel

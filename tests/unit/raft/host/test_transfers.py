@@ -173,7 +173,7 @@ async def test_nothing_is_taken_when_the_sender_has_gone_on_to_a_later_term(benc
 async def test_everything_is_moved_when_the_receiver_has_nothing(bench: Bench) -> None:
     assert await bench.receive() == bench.sent
     assert bench.moved == len(bench.sent)
-    assert [(r.ranged, r.length, r.page_hashes) for r in bench.requests] == [(True, 0, b""), (True, RANGE_BYTES, b"")]
+    assert [(r.length, r.page_hashes) for r in bench.requests] == [(0, b""), (RANGE_BYTES, b"")]
 
 
 async def test_less_than_a_twentieth_is_moved_when_one_page_of_a_hundred_changed(bench: Bench) -> None:
@@ -341,21 +341,6 @@ async def test_a_chunk_is_not_written_but_asked_for_again_when_its_checksum_fail
     bench.change = change
     assert await bench.receive() == bench.sent
     assert bench.moved == len(bench.sent) + CHUNK_BYTES, "the whole chunk came again, not a page at the end"
-
-
-async def test_a_sender_that_knows_no_ranges_is_heard_out_when_it_sends_everything(bench: Bench) -> None:
-    """A daemon of before: no digest, and chunks whether asked for a range or not."""
-    old = Bench.fetch_snapshot
-
-    async def fetch(node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
-        asked = replace(request, ranged=False, length=0, page_hashes=b"")
-        async with aclosing(old(bench, node, asked)) as items:
-            async for item in items:
-                yield replace(item, digest=b"") if isinstance(item, SnapshotHeader) else item
-
-    bench.fetch_snapshot = fetch  # type: ignore[method-assign]
-    bench.own = content(9, MIB)
-    assert await bench.receive() == bench.sent
 
 
 async def test_it_is_given_up_and_nothing_is_left_when_there_is_no_space(bench: Bench) -> None:

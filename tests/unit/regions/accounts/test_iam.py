@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock, MagicMock, Mock
 
@@ -18,25 +17,21 @@ from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.base.errors import (
     Conflict,
     InvalidArgument,
-    PermissionDenied,
     SafetyRefused,
     Unauthenticated,
     Unavailable,
 )
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.regions import Invitation
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
+from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
 from dwd.objects.iam.stand_in import SET_MARKER
 from dwd.regions.accounts import sender
-from dwd.regions.failover.lag_limit import list_older_regions
-from dwd.regions.membership import enrolment
-from dwd.regions.membership.admission import APPLY, APPLY_WITH_IAM
 from dwd.regions.membership.enrolment import Application
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
@@ -246,33 +241,14 @@ async def test_ending_all_sessions_keeps_the_digest_keys_of_both_regions(regions
 async def test_stand_in_for_minio_and_ordinary_cluster_exclude_each_other(regions) -> None:
     both, eu, _ = regions
     enrolment, other = both.sites[0].parts.enrolment, both.sites[1].region
-    ordinary = Application(cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False)
+    ordinary = Application(
+        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=NEWEST
+    )
     with pytest.raises(SafetyRefused, match="only the joining"):
         await enrolment.admit("token", replace(ordinary, as_minio=True))
     await eu.context.meta.control(SET_MARKER, deadline=soon())
     with pytest.raises(SafetyRefused, match="only the inviting"):
         await enrolment.admit("token", ordinary)
-
-
-async def test_cluster_that_uses_the_iam_api_joins_no_older_regions(regions, monkeypatch) -> None:
-    both, eu, us = regions
-    parts = eu.context.regions = both.sites[0].parts
-    invitation = Invitation(token="t", name="ap", witness=False, priority=0, expires_unix_ms=2**50)
-    await parts.paxos.change(lambda config: replace(config, invitations=(invitation,)), deadline=soon())
-    monkeypatch.setattr(us.context.meta, "version", lambda _group: 20)
-    with pytest.raises(SafetyRefused, match="not finalized in us"):
-        await parts.enrolment.admit_with_iam(partial(list_older_regions, eu.context.meta, parts.links), "t", Mock())
-
-    send = AsyncMock(side_effect=PermissionDenied("federation.method", "as release 1.3 answers"))
-    monkeypatch.setattr(enrolment, "send_join_request", send)
-    monkeypatch.setattr(enrolment, "decode_token", Mock())
-    meta = Mock(wraps=eu.context.meta)
-    meta.view.federation.return_value = None
-    for holders, path, error in (([], APPLY, PermissionDenied), ([USER], APPLY_WITH_IAM, SafetyRefused)):
-        meta.view.list_iam_holders.return_value = holders
-        with pytest.raises(error):
-            await replace(parts.enrolment, meta=meta).join("t", (), deadline=soon())
-        assert send.call_args.kwargs["path"] == path
 
 
 async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(regions, monkeypatch) -> None:

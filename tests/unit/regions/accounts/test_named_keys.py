@@ -10,15 +10,13 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.keys import create_named_key
-from dwd.base.errors import AlreadyExists, PermissionDenied, VersionRefused
+from dwd.base.errors import AlreadyExists, PermissionDenied
 from dwd.meta.core.control.commands import CreateNamedKey, RewrapBoxes, SetNamedKeyState
 from dwd.meta.core.control.replication import named_keys
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Standing
 from dwd.net.keys.data_keys import NAMED_PURPOSE
 from dwd.objects.encryption import Encryption, EncryptionMode
-from dwd.regions.accounts.messages import AskKeyStates
 from dwd.regions.accounts.named_keys import deliver_key
-from dwd.regions.membership.ports import UNKNOWN_METHOD
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import Site, World, clusters, federation
 from tests.support.fakes.waiting import until
@@ -102,28 +100,15 @@ async def test_only_the_state_of_a_vault_key_is_replicated(world: World) -> None
     assert us.meta.view.find_key_account(KEY).notes.values("material:2") == ("vault",)
 
 
-async def test_a_peer_of_an_older_release_is_named(world: World) -> None:
-    def refuse(_source: str, _target: str, request: Any) -> Any:
-        if isinstance(request, AskKeyStates):
-            raise VersionRefused(UNKNOWN_METHOD, "unknown method")
-        return request
-
-    world.wires.meddle = refuse
-    await create(world.sites[0])
-    assert "not replicated to region us" in await deliver(world.sites[0])
-
-
-async def test_earlier_keys_are_shared_once_the_version_is_active(tmp_path: Path) -> None:
+async def test_earlier_keys_are_shared_after_the_upgrade(tmp_path: Path) -> None:
     async with clusters(tmp_path, "eu", "us") as regions:
         eu, us = regions.sites
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(named_keys, "VERSION", 1_000)
-            await regions.federate()
             await create(eu)
             await set_state(eu, Standing.DISABLED)
-            assert "run `dwctl keyring create payroll` there" in await deliver(eu)
             assert not eu.meta.view.find_key_account(KEY).notes.seen
-        eu.workers.wake("accounts.settle")
+        await regions.federate()
         await until(lambda: read_state(us) is Standing.DISABLED)
 
 
@@ -133,11 +118,10 @@ async def test_sharing_keeps_the_states_of_earlier_keys_with_one_name(tmp_path: 
         eu, us = regions.sites
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(named_keys, "VERSION", 1_000)
-            await regions.federate()
             await create(eu)
             await create(us)
             await set_state(eu, Standing.DISABLED)
-        eu.workers.wake("accounts.settle")
+        await regions.federate()
         await until(lambda: bool(eu.meta.view.find_key_account(KEY).notes.values("material:2")))
         await until(lambda: bool(us.meta.view.find_key_account(KEY).notes.values("material:1")))
         assert (read_state(eu), read_state(us)) == (Standing.DISABLED, Standing.ENABLED)

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwd.base import gates
 from dwd.base.errors import Unavailable
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.regions.failover import presence
@@ -53,9 +52,6 @@ class Site:
         topology = SimpleNamespace(nodes=range(nodes))
         self.view = SimpleNamespace(federation=lambda: FEDERATION, topology=lambda: topology)
         self.freshness = SimpleNamespace(is_fresh=lambda: True)
-
-    def version(self, _group):
-        return gates.RETURNS
 
     def monotonic(self):
         return self.seconds

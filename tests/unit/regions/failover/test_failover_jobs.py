@@ -14,10 +14,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base import gates
-from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.failovers import FailoverKind, LossBasis, Outcome, Partition
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
@@ -35,11 +33,9 @@ from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.inventory import Inventory
 from dwd.regions.failover.job_spec import describe_loss
-from dwd.regions.failover.lag_limit import require_lag_limit_support
 from dwd.regions.failover.loss_counter import AskReceived
-from dwd.regions.failover.messages import AskActiveVersion, Probe
+from dwd.regions.failover.messages import Probe
 from dwd.regions.failover.write_gate import WriteGate
-from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication import dead_letters, lag, lag_watch, sender
 from dwd.regions.replication.rollback.watermarks import Watermarks
 from dwd.regions.settings import WHEN_CUT_OFF
@@ -315,21 +311,6 @@ async def test_unchanged_shards_are_read_again_under_a_lag_limit(three: World) -
     assert watch.oldest_scan_seconds <= CLOCK.monotonic() - between_scans
 
 
-async def test_the_lag_limit_needs_every_region_to_know_it(three: World) -> None:
-    us = three.sites[1]
-    require = partial(require_lag_limit_support, us.meta, us.parts.links, us.meta.view.federation(), deadline=soon())
-    await require()
-
-    def act_as_older_release(_source: str, target: str, request: object) -> object:
-        if target == "ap" and isinstance(request, AskActiveVersion):
-            raise VersionRefused(UNKNOWN_METHOD, "no such method")
-        return request
-
-    three.wires.meddle = act_as_older_release
-    with pytest.raises(VersionRefused, match="not finalized in ap"):
-        await require()
-
-
 async def test_a_paused_region_takes_over_by_force_and_stopped_buckets_are_named(two: World) -> None:
     us = two.sites[1]
     us.parts.failover.readiness.collect = AsyncMock(return_value=Inventory())
@@ -339,19 +320,6 @@ async def test_a_paused_region_takes_over_by_force_and_stopped_buckets_are_named
     summary = await Run(us, "fence", region="eu", to="us").whole(force=True)
     assert own(us).state is RegionState.ACTIVE
     assert summary.endswith(f"(in us, run `dwctl geo bucket {BUCKET} --consistency local`)")
-
-
-async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not_act(tmp_path: Path) -> None:
-    async with federation(tmp_path, "eu", "us", "ap") as world:
-        eu, us, ap = world.sites
-        await ap.workers.remove(AutoFailover.name)  # in release 1.1 it would leave the failover to us
-        await configure(eu, regions=["eu", "ap"], consistency="strong")
-        await sees(world, us, Partition.NONE)
-        await us.parts.failover.change_config(lambda known: replace(known, auto_failover_seconds=1))
-        for other in ("us", "ap"):
-            world.wires.cut("eu", other)
-        await until(lambda: charter(us).failovers)
-        assert [(one.target, one.silent_ms >= 2000) for one in charter(us).failovers] == [(us.region.number, True)]
 
 
 @pytest.mark.parametrize("closing", ["drain", "fence"])
@@ -525,9 +493,9 @@ async def test_the_rpo_is_corrected_by_what_the_region_took_while_it_was_cut_off
     assert record.risk.rpo_ms == last.modified_unix_ms - first.modified_unix_ms
 
 
-@pytest.mark.parametrize("is_target_older", [False, True])
+@pytest.mark.parametrize("does_target_refuse", [False, True])
 async def test_loss_leaves_out_changes_that_arrived_without_acknowledgement(
-    three: World, is_target_older: bool
+    three: World, does_target_refuse: bool
 ) -> None:
     eu, us, _ = three.sites
     eu.workers.pause(sender.Sender.name)
@@ -544,15 +512,15 @@ async def test_loss_leaves_out_changes_that_arrived_without_acknowledgement(
     assert charter(us).failovers[0].loss_basis in {LossBasis.ESTIMATE, LossBasis.UNKNOWN}
 
     def meddle(_source: str, _target: str, request: Any) -> Any:
-        if is_target_older and isinstance(request, AskReceived):
-            raise VersionRefused(UNKNOWN_METHOD, "no such method")
+        if does_target_refuse and isinstance(request, AskReceived):
+            raise Conflict("geo.refused", "cannot count")
         return request
 
     three.wires.meddle = meddle
     three.wires.heal()
     await until(lambda: charter(us).failovers[0].is_risk_known)
     record = charter(us).failovers[0]
-    if is_target_older:
+    if does_target_refuse:
         assert (record.loss_basis, record.risk.operations) == (LossBasis.UPPER_BOUND, 3)
     else:
         assert (record.loss_basis, record.risk.operations, record.risk.bytes) == (LossBasis.EXACT, 2, 5)
@@ -640,20 +608,6 @@ async def test_loss_leaves_out_a_write_that_arrived_and_was_overwritten_in_a_thi
         assert (await eu.get(slot.key), await us.get(slot.key)) == (b"ap", b"eu")
         await Run(us, "fence", region="eu", to="us").whole(force=True)
         assert await read_counted_loss(us) == (LossBasis.EXACT, 0, 0)
-
-
-@pytest.mark.parametrize("writes", [0, 2])
-async def test_count_of_a_source_with_nodes_of_release_1_4_is_an_estimate(
-    three: World, monkeypatch: pytest.MonkeyPatch, writes: int
-) -> None:
-    eu, us, _ = three.sites
-    monkeypatch.setattr(gates, "PENDING_CHANGES", eu.meta.version(CONTROL_GROUP) + 1)
-    three.wires.cut("eu", "us", "ap")
-    for number in range(writes):
-        await eu.put(f"unsent-{number}", b"x")
-    await Run(us, "fence", region="eu").whole()
-    three.wires.heal()
-    assert await read_counted_loss(us) == (LossBasis.ESTIMATE, writes, writes)
 
 
 @pytest.mark.parametrize("writes", [0, 2])

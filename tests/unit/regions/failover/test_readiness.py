@@ -12,7 +12,7 @@ import pytest
 from pydantic import SecretStr
 
 from dwd.api.admin.kinds.handler import Entry, Secret
-from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused, Unavailable
+from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import ClusterId, RegionId
 from dwd.base.regions import FederationConfig, Region, RegionState
@@ -22,13 +22,10 @@ from dwd.regions.failover.core import differences, obstacles
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
 from dwd.regions.failover.core.reports import Arrears
-from dwd.regions.failover.messages import AskStanding
 from dwd.regions.failover.unplanned import FenceKind
-from dwd.regions.membership.messages import Application
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import USER, federation
 from tests.support.regions.failover import hold_objects
-from tests.support.regions.replication import configure
 
 EU, US, AP = (
     Region(number=RegionId(number), name=name, cluster=ClusterId(name), endpoints=(), authorities="")
@@ -151,9 +148,8 @@ async def test_what_is_unknown_or_broken_is_not_ready_and_stops_no_failover(tmp_
         us.collect = AsyncMock(return_value=replace(build(), is_unavailable=True))
         backlog.return_value = None
         eu._facts = us._facts = None
-        with patch("dwd.regions.failover.readiness.POLL_SECONDS", 1_000):  # leaves no time for a second look
-            report = await us.check("eu", "us")
-        assert {finding.check for finding in report.findings if finding.is_warning} == {"comparison", "lag", "state"}
+        report = await us.check("eu", "us")
+        assert {finding.check for finding in report.findings if finding.is_warning} == {"lag", "state"}
         assert [bucket.verdict.outcome for bucket in report.losses[0].buckets] == ["unknown"]
 
 
@@ -260,59 +256,10 @@ async def test_readiness_measures_backlogs_accounts_and_the_majority_when_asked(
         assert await check() == ({"accounts", "buckets", "majority"}, "unknown")
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("backlog")
-async def test_region_of_release_1_3_is_judged_by_what_it_reports(tmp_path: Path) -> None:
-    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
-        eu, us, _ = world.sites
-        for site in (eu, us):
-            site.parts.failover.readiness.collect = AsyncMock(return_value=build())
-        eu.parts.failover.readiness._facts = None  # as in release 1.3
-
-        async def expect(warnings: set[str], *outcomes: str) -> None:
-            async def check() -> bool:
-                report = await us.parts.failover.readiness.check(seconds=4)
-                if not any("protection of eu is unknown" in finding.problem for finding in report.findings):
-                    return False
-                found = {finding.check for finding in report.findings if finding.is_warning}
-                return (found, *(loss.buckets[0].verdict.outcome for loss in report.losses)) == (warnings, *outcomes)
-
-            await world.eventually(check, f"{warnings} {outcomes}")
-
-        def report_old_disks(_source: str, target: str, request: Any) -> Any:
-            if target == "eu" and isinstance(request, AskStanding) and request.check_disks:
-                raise Unavailable("geo.old_disks", "outdated")
-            return request
-
-        await expect(set(), "serves", "serves")
-        hold_objects(world, "eu")
-        await eu.put("unsent", b"x")
-        await expect(set(), "unknown", "serves")
-        world.wires.meddle = report_old_disks
-        await expect({"state"}, "unknown", "unknown")
-        hold_objects(world)
-        await world.converge()
-        await configure(us, consistency="quorum")
-        await expect({"buckets"}, "recoverable", "recoverable")
-        await configure(us, consistency="local")
-        await expect(set(), "serves", "serves")
-        world.wires.cut("eu", "ap")
-        await expect({"majority", "buckets"}, "serves", "recoverable")
-
-
-async def test_older_release_cannot_join_while_automatic_failover_has_a_lag_limit(tmp_path: Path) -> None:
-    async with federation(tmp_path, "eu", "us") as world:
-        eu = world.sites[0]
-        await eu.parts.failover.change_config(lambda config: replace(config, auto_failover_lag_seconds_max=30))
-        older = Application(cluster="f" * 32, endpoints=("ap:1",), authorities=eu.region.authorities, has_buckets=False)
-        with pytest.raises(SafetyRefused, match="limit on lag"):
-            await eu.parts.enrolment.admit("token", older)
-
-
 def test_second_factor_that_a_failover_would_end_is_a_warning() -> None:
-    def list_warnings(wanted: dict[str, str], present: dict[str, str] | None) -> list[str]:
+    def list_warnings(wanted: dict[str, str], present: dict[str, str]) -> list[str]:
         source = Inventory(sections={"second_factors": wanted})
-        target = Inventory(sections={} if present is None else {"second_factors": present})
+        target = Inventory(sections={"second_factors": present})
         return [finding.problem for finding in differences.compare(TO_US, source, target, bool) if finding.is_warning]
 
     weak = dict.fromkeys(("operator/ann", "oidc/_ldap", "oidc/corp"), "none")
@@ -320,6 +267,5 @@ def test_second_factor_that_a_failover_would_end_is_a_warning() -> None:
     people, provider = list_warnings(strong, weak)
     assert [who in people for who in ("operator/ann", "oidc/_ldap/cy", "operator/bob")] == [True, True, False]
     assert provider == "eu requires a second factor from oidc/corp, but us does not"
-    assert list_warnings(strong, None) == ["eu requires a second factor, but the release of us cannot"]
-    for wanted, present in ((strong, strong), (strong, {}), (weak, strong), (weak, None)):
+    for wanted, present in ((strong, strong), (strong, {}), (weak, strong)):
         assert not list_warnings(wanted, present)

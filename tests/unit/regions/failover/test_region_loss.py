@@ -307,11 +307,6 @@ def test_third_region_that_cannot_serve_its_data_is_not_counted_on(settings):
     assert report.buckets[0].service.outcome is Outcome.UNKNOWN
 
 
-def test_strong_bucket_is_unknown_if_nobody_could_ask_its_voters():
-    (bucket,) = judge("eu us w", STRONG, us={"unasked_buckets": ("b",)}).buckets
-    assert (bucket.service.outcome, "older release" in bucket.service.reason) == (Outcome.UNKNOWN, True)
-
-
 def test_each_of_many_buckets_is_judged_as_it_would_be_alone():
     config = federate("eu us")
     settings = [LOCAL, LOCAL, LOCAL, LOCAL, QUORUM, QUORUM, GUARDED, None, STRONG]

@@ -38,13 +38,11 @@ from dwd.regions.failover.core.trial_results import (
     build_report,
     describe_age,
 )
-from dwd.regions.failover.messages import AskTrials
 from dwd.regions.failover.readiness import _Response
 from dwd.regions.failover.trials import dependencies, runner, samples, survey, tier_blocks
 from dwd.regions.failover.trials.budget import Purpose, divide_budget
 from dwd.regions.failover.trials.settings import TRIAL_BUDGET
 from dwd.regions.failover.unplanned import FenceKind
-from dwd.regions.membership.ports import UNKNOWN_METHOD
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, federation
@@ -437,12 +435,3 @@ async def test_gaps_decide_readiness_and_what_if_but_stop_no_failover(tmp_path):
         us.trials.run = AsyncMock(side_effect=ValueError("a bug"))
         plan = await FenceKind(world.sites[1].parts.failover).plan({"region": "eu"}, force=True)
         assert "not ready: us has not reported its trials" in "\n".join(plan.estimates)
-
-        def answer_as_release_1_4(_source, _target, request):
-            if isinstance(request, AskTrials):
-                raise Unavailable(UNKNOWN_METHOD, "unknown")
-            return request
-
-        world.wires.meddle = answer_as_release_1_4
-        is_ready, outcome, notes = await judge()
-        assert (is_ready, outcome, "its release cannot" in notes) == (True, "serves", True)

@@ -10,7 +10,6 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from dwd.api.admin.rpc.what_if import make_endpoint_finding
-from dwd.base import gates
 from dwd.base.ids import NodeId, RegionId, hex_id
 from dwd.base.json_form import to_json
 from dwd.base.loss_outcomes import describe_outcome
@@ -202,7 +201,7 @@ class Checks:
             topology=lambda: Mock(nodes=(), setting=lambda _: None),
             find_record=lambda _: SimpleNamespace(body=to_json(self.stored[-1])) if self.stored else None,
         )
-        meta = Mock(view=view, version=lambda _: gates.FALLBACK_ENDPOINTS)
+        meta = Mock(view=view)
         links = Mock(ask=self._ask, identify_node=self._identify, list_configured_addresses=lambda _: region.endpoints)
         self._finder = finder = RouteFinder(node=N1, meta=meta, links=links, clock=Mock(monotonic=lambda: self.now))
         finder._listeners, finder._remove_stale_records = AsyncMock(), AsyncMock()

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from unittest.mock import AsyncMock, patch
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,7 +22,7 @@ from dwd.objects.documents import store_document
 from dwd.objects.removed_regions import RegionRemoval
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import left_copies
-from dwd.regions.replication.copies import BUCKET_GONE, AskAboutCopies
+from dwd.regions.replication.copies import BUCKET_GONE
 from dwd.regions.replication.drop_copies import LeftBuckets
 from dwd.regions.replication.rollback.purge import Purge
 from dwd.regions.replication.rollback.watermarks import Watermark
@@ -198,9 +197,6 @@ async def test_each_removal_starts_one_prompt_job_that_keeps_the_copies(world):
 
 
 async def test_locks_that_change_after_the_removal_apply(world):
-    def answer_like_release_1_3(_from, _to, request):
-        return replace(request, with_locks=False) if isinstance(request, AskAboutCopies) else request
-
     eu, us = world.sites
     held, retained, lifted, _ = [(await eu.put("k", bytes(size))).version for size in (1, 2, 3, 4)]
     await lock(eu, lifted, hold=True)
@@ -208,10 +204,7 @@ async def test_locks_that_change_after_the_removal_apply(world):
     await lock(eu, held, hold=True)
     await lock(eu, retained, retention=comply())
     await lock(eu, lifted, hold=False)
-    with patch.object(world.wires, "meddle", answer_like_release_1_3):
-        await drop(us)
-    assert us.rows(SIZES) == [(1,), (2,), (3,)]
-    await drop(us, force=True)
+    await drop(us)
     assert us.rows(SIZES) == [(1,), (2,)]
 
 

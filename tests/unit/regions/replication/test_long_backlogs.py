@@ -121,12 +121,6 @@ async def test_the_lag_cache_keeps_counting_a_shard_that_does_not_change(eu):
     assert watch.backlogs == as_estimates(await read_exactly(eu))
 
 
-async def test_nodes_of_an_earlier_release_are_not_asked_for_pages(eu, monkeypatch):
-    monkeypatch.setattr(eu.meta, "version", lambda _: 20)
-    monkeypatch.setattr(eu.meta.backlogs, "_read", None)
-    assert await read(eu) == await read_exactly(eu)
-
-
 async def test_an_exact_count_is_no_estimate(eu):
     assert await read(eu) != await read_exactly(eu)
     assert await read(eu, exact=True) == await read_exactly(eu)

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from dwd.base import gates
 from dwd.base.units import DAY_MS
 from dwd.meta import share_follower
 from dwd.meta.core.control import read as control_read
@@ -130,15 +129,13 @@ async def test_write_counts_no_other_backlog_again_while_a_region_is_away(
     assert counted == {"logs"}
 
 
-@pytest.mark.parametrize("journal", ["complete", "overflows", "before the upgrade"])
+@pytest.mark.parametrize("journal", ["complete", "overflows"])
 async def test_all_writes_count_as_lag_and_arrive_when_the_region_returns(
     world: World, monkeypatch: pytest.MonkeyPatch, journal: str
 ) -> None:
     eu, us = world.sites
     if journal == "overflows":
         monkeypatch.setattr(share_journal, "BUCKETS_MAX", 0)
-    elif journal == "before the upgrade":
-        monkeypatch.setattr(gates, "CHANGED_SHARES", gates.CHANGED_SHARES + 100)
     world.wires.cut("eu", "us")
     for name in QUIET:
         await put(eu, name)

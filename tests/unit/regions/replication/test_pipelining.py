@@ -18,7 +18,7 @@ from dwd.base.regions import RegionState
 from dwd.meta.codec import decode_value, encode_value
 from dwd.regions.replication import object_replicator, receiver, send_window
 from dwd.regions.replication.delegation import Delegates
-from dwd.regions.replication.messages import PIPELINING_VERSION, Offer, OfferPiece, SendBlock
+from dwd.regions.replication.messages import Offer, OfferPiece, SendBlock
 from dwd.regions.replication.sender import Sender
 from dwd.regions.replication.throttle import Throttle
 from tests.support.fakes.meta_nodes import CLOCK
@@ -108,24 +108,13 @@ async def test_no_block_follows_the_window_while_the_worker_is_paused(
     assert (await us.get("k"), len(list_pieces(world))) == (BODY, BLOCKS)
 
 
-async def test_blocks_go_one_by_one_when_the_peer_is_older(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    eu, us = world.sites
-    monkeypatch.setattr(receiver, "PIPELINING_VERSION", 1_000)
-    await eu.put("k", BODY)
-    await world.converge()
-    assert await us.get("k") == BODY
-    assert [piece.early for piece in list_pieces(world)] == [False] * BLOCKS
-
-
-async def test_other_nodes_send_blocks_unless_they_are_old_or_fail(
-    world: World, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_other_nodes_send_blocks_unless_they_fail(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     eu, us = world.sites
     monkeypatch.setattr(object_replicator, "BYTES_MIN", 0)
     monkeypatch.setattr(object_replicator, "DELEGATED_BYTES_MIN", 0)
-    own, healthy, dead, old = range(4)
+    own, healthy, dead = range(3)
     row, called = eu.meta.view.topology().nodes[0], []
-    rows = [replace(row, node=node, version_newest=PIPELINING_VERSION - (node == old)) for node in range(4)]
+    rows = [replace(row, node=node) for node in range(3)]
 
     async def call(node, order):
         called.append(node)

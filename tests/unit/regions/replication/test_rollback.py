@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -17,7 +16,7 @@ from dwd.base.regions import FederationConfig, RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.meta.core.control.replication.accounts import LIVE
-from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, Account, AccountKind, MergeAccount
+from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.objects.documents import store_document
 from dwd.regions.replication.rollback.watermarks import Uptime, Watermark
@@ -267,24 +266,6 @@ def test_a_region_that_starts_alone_is_unconfirmed_until_a_peer_answers(tmp_path
         assert keys(eu) == keys(us) == {"alone"}
 
     in_two_regions(scenario, third="witness" if witness else "")(tmp_path)
-
-
-def test_a_clash_holds_nothing_up_before_buckets_can_merge(tmp_path: Path) -> None:
-    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
-        net.cut(eu, us)
-        for site in (eu, us):
-            await site.objects.create_bucket(USER, "daily", deadline=site.soon())
-        net.heal(eu, us)
-        restore = us.back_up()
-        await asyncio.sleep(SETTLE_SECONDS)
-        restore()
-        await caught_up(us)
-        assert us.rows("SELECT 1 FROM events WHERE kind = 'region.caught_up'", control=True)
-        ((warning,),) = us.rows("SELECT text FROM events WHERE kind = 'region.old_disks'", control=True)
-        assert warning.endswith("can take effect twice")
-
-    with patch("tests.sim.regions.site.NEWEST", MERGE_BUCKETS_VERSION - 1):
-        in_two_regions(scenario)(tmp_path)
 
 
 @in_two_regions

@@ -41,7 +41,7 @@ class Link:
             return TAKEN
 
         began = CLOCK.monotonic()
-        assert await send_blocks(list_blocks(), send, self.window, "large", pipelined=True) == TAKEN
+        assert await send_blocks(list_blocks(), send, self.window, "large") == TAKEN
         return count * size / (CLOCK.monotonic() - began)
 
 

@@ -131,17 +131,6 @@ async def test_a_shard_that_refuses_shared_blocks_gets_a_block_for_each_object(w
     assert (len(us.node.shelf.held), len(us.node.shelf.discarded)) == (len(BODIES), 1)
 
 
-@pytest.mark.parametrize(("older", "requests"), [(0, len(BODIES)), (1, 1)])
-async def test_a_region_that_has_not_finalized_uses_nothing_new(world, monkeypatch, older, requests):
-    site = world.sites[older]
-    monkeypatch.setattr(site.meta, "version", lambda _: 20)
-    await write(world)
-    await deliver(world)
-    assert len(list_requests(world)) == requests
-    assert await read_all(world.sites[1]) == BODIES
-    assert site.rows("SELECT * FROM members") == []
-
-
 @pytest.mark.parametrize(("client_sends_ms", "offers"), [(0, 2), (3_600_000, 3)])
 async def test_old_objects_are_not_offered_again_before_their_bytes(world, monkeypatch, client_sends_ms, offers):
     monkeypatch.setattr(send_queues, "CLIENT_SENDS_MS", client_sends_ms)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
 
@@ -13,7 +12,6 @@ from dwd.base.errors import Unavailable
 from dwd.base.regions import RegionState
 from dwd.base.replication import Replication
 from dwd.meta.core.control.replication.federation_config import encode_charter
-from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION
 from dwd.meta.core.shard.replication.conflict_commands import Keep
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
@@ -96,37 +94,6 @@ async def test_old_disks_revive_nothing_in_a_strong_bucket(eu: Site, us: Site, n
         await caught_up(us)
         assert keys(eu) == keys(us) == {"kept"}
         assert (await us.objects.head(USER, BUCKET, "kept", deadline=us.soon())).size == 4
-
-
-@pytest.mark.parametrize("stale", ["deleted before", "deleted after", "unvoted"])
-def test_old_disks_below_version_19_serve_at_the_latest_once_finalized(tmp_path: Path, stale: str) -> None:
-    async def scenario(eu: Site, us: Site, net: Nemesis) -> None:
-        await put(eu, "kept", *([] if stale == "unvoted" else [stale]))
-        if stale == "deleted after":
-            await make_strong(eu)
-        await asyncio.sleep(2)
-        restore = us.back_up()
-        await asyncio.sleep(2)
-        await delete(eu, stale)
-        await make_strong(eu)
-        await forget_deletions(eu, us)
-        net.cut(eu, us)
-        restore()
-        if stale == "unvoted":
-            await delete(us, "kept")
-        net.heal(eu, us)
-        await asyncio.sleep(SETTLE_SECONDS)
-        if stale != "deleted after":
-            assert "catching up" in us.regions.why_not_ready()
-            for group in us.groups:
-                await us.meta.set_version(group, DROP_COPIES_VERSION, deadline=us.soon())
-            await asyncio.sleep(2 * SETTLE_SECONDS)
-        await caught_up(us)
-        assert keys(eu) == keys(us) == {"kept"}
-        assert (await us.objects.head(USER, BUCKET, "kept", deadline=us.soon())).size == 4
-
-    with patch("tests.sim.regions.site.NEWEST", DROP_COPIES_VERSION - 1):
-        in_two_regions(scenario)(tmp_path)
 
 
 @in_two_regions
