@@ -7,7 +7,14 @@ from textwrap import fill
 
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.gates import DESCRIPTIONS
-from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_for_active_version
+from dwd.base.releases import (
+    OLDEST_SERVED_SERIES,
+    PREVIOUS_SERIES,
+    SERIES,
+    THIS,
+    THIS_SERIES,
+    series_for_active_version,
+)
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.meta.core.command_versions import SINCE
 from dwd.net.rpc.wire_versions import WIRE
@@ -17,7 +24,7 @@ COLUMNS = 120
 HEAD = f"""\
 # Versions
 
-`make docs` generates this page for dwd {THIS}. `dwd about` prints the same facts for any binary from 1.1 on.
+`make docs` generates this page for dwd {THIS}. `dwd about` prints the same facts for any binary.
 
 | version | meaning | this release |
 | --- | --- | --- |
@@ -32,8 +39,8 @@ A *series* is a release without its patch number. Releases of one series can rep
 A binary opens the data of its own series and of [every earlier one](compatibility.md).
 
 Daemons that run side by side must be of one series, or of two adjacent ones. So a rolling upgrade to dwd {THIS}
-begins at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
-A cluster that is [stopped for the upgrade](how-to/manual-upgrades.md#upgrade-by-hand) may skip any number of series.
+begins at a cluster that is finalized at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
+A cluster that is [stopped for the upgrade](how-to/manual-upgrades.md#upgrade-a-stopped-cluster) may have any release.
 dwd 0.1 counts as the series 1.0.
 """
 OUTSIDE = """\
@@ -41,14 +48,12 @@ In these cases a binary stops with an error, and changes nothing:
 
 | case | code |
 | --- | --- |
-| it starts on data that is finalized at a later series | `release.finalized`; dwd 1.0 says `identity.format` |
-| it joins daemons that are two series away, or is asked to roll back over two series | `release.skipped` |
+| it starts on data that is finalized at a later series | `release.finalized` |
+| its peers are not finalized at the previous series, or a rollback would go further back | `release.skipped` |
 | it joins a cluster that is finalized at a later series | `join.version_older` |
 | its cluster was finalized at a later series while it was away | `meta.version_newer` |
 | it lacks a migration that the node has applied | `migration.unknown` |
 | it has such a migration in another form | `migration.checksum_changed` |
-
-The node that admits a new node compares their series. Nodes of 1.0 do not, so join them only with 1.0 or 1.1.
 
 `dwctl` works with the daemons of other series. It warns, and reports when a node lacks one of its commands.
 """
@@ -103,9 +108,10 @@ def _migrations() -> Iterator[str]:
 
 def _gates() -> Iterator[str]:
     yield "## Gates\n"
-    yield "A feature exists once its active version is reached. Before that it fails with `meta.version_needed`."
-    yield f"Versions up to {SERIES[0].version} become active automatically. Later ones need `dwctl upgrade finalize`.\n"
-    for version, descriptions in sorted(DESCRIPTIONS.items(), reverse=True):
+    yield "A feature exists once `dwctl upgrade finalize` has activated its version."
+    yield "Before that it fails with `meta.version_needed`.\n"
+    for version in range(THIS_SERIES.version, OLDEST_SERVED_SERIES.version, -1):
+        descriptions = DESCRIPTIONS.get(version, [])
         yield f"### Version {version} (dwd {series_for_active_version(version).name})\n"
         names = {
             "Settings": [f"`{name}`" for name, setting in CATALOGUE.items() if setting.since == version],

@@ -24,6 +24,7 @@ from dwd.base.releases import THIS
 from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.migrations.commands import VERSION_ACTIVE, GetLedger
 from dwd.meta.core.versions import NEWEST, OLDEST_SERVED
 from dwd.meta.local import Consensus
@@ -85,6 +86,18 @@ class OldStoreUpgrader:
 
     def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+def explain_old_store(meta: MetaClient) -> str:
+    """Returns why this node's replica of the control group is below OLDEST_SERVED, or an empty string if it is not."""
+    if meta.version(CONTROL_GROUP) >= OLDEST_SERVED:
+        return ""
+    topology = meta.view.topology_or_none()
+    if topology is None or topology.cluster is None:
+        return "this node has not loaded the cluster state yet"
+    down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN}
+    wait = explain_wait(topology, down.__contains__) or "it needs a quorum of the control group"
+    return f"the store is being upgraded from an earlier release: {wait}"
 
 
 def explain_wait(topology: Topology, is_down: Callable[[NodeId], bool]) -> str:

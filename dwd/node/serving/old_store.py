@@ -13,12 +13,11 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP
 from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.workers.liveness import LivenessWorker
 from dwd.meta.workers.membership import MembershipWorker
-from dwd.meta.workers.old_store import OldStoreUpgrader, explain_wait
+from dwd.meta.workers.old_store import OldStoreUpgrader, explain_old_store
 from dwd.net.discovery.finder import Finder
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
@@ -68,18 +67,11 @@ class VersionBarrier:
 
     def explain(self) -> str:
         """Returns why the node does not serve yet and what to do, or an empty string."""
-        if not self.is_closed:
-            return ""
-        topology = self._meta.view.topology_or_none()
-        if topology is None or topology.cluster is None:
-            return "this node has not loaded the cluster state yet"
-        down = {row.node for row in topology.nodes if row.liveness is Liveness.DOWN}
-        wait = explain_wait(topology, down.__contains__) or "it needs a quorum of the control group"
-        return f"the store is being upgraded from an earlier release: {wait}"
+        return explain_old_store(self._meta) if self.is_closed else ""
 
     def _refuse(self, request: Request) -> None:
         if self.is_closed and request.effect is not Effect.SIGN_IN and not request.action.startswith(EARLY_CALLS):
-            raise Unavailable("upgrade.old_store", self.explain(), hint="try again; see `dwctl help upgrade-by-hand`")
+            raise Unavailable("upgrade.old_store", self.explain(), hint="try again; see `dwctl help manual-upgrades`")
 
     def _open_if_upgraded(self) -> None:
         if self._unwatch is not None and self._meta.version(CONTROL_GROUP) >= OLDEST_SERVED:

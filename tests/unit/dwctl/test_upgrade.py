@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from dwctl import live_view
 from dwctl.commands.features.upgrade import launch
 from dwctl.plans import planning_timeout
 from dwctl.releases import describe_release_mismatch
@@ -31,20 +30,6 @@ ROLLING = pb.UpgradeStatus(
         pb.UpgradePassage(node_name="n2", release="1.1.0", stage="done", seconds={"leaving": 5, "switching": 1.5})
     ],
 )
-
-
-def in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, method: str, *answers: Any) -> list[Any]:
-    """Has the method answered so, one answer a call, and the last for ever. Returns those that are left."""
-    left, ask = list(answers), node.ask
-
-    def asked(called: str, request: Any, **options: object) -> Any:
-        if called == method:
-            node.answers[method] = left.pop(0) if left else answers[-1]
-        return ask(called, request, **options)
-
-    monkeypatch.setattr(node, "ask", asked)
-    monkeypatch.setattr(live_view, "REFRESH_SECONDS", 0)
-    return left
 
 
 def ends(node: Node, **job: Any) -> None:

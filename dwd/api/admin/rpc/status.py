@@ -31,6 +31,7 @@ from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
 from dwd.meta.set_aside_notices import count_later_changes
+from dwd.meta.workers.old_store import explain_old_store
 from dwd.net.pki.peers import load_certificate
 from dwd.net.pki.renewal import Alarm, Life, get_expiry_alarm, get_validity_period
 from dwd.net.pki.trust import authority_name
@@ -161,6 +162,9 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.reasons.extend(context.regions.warnings())
     if reply.health == "healthy" and has_urgent_expiry(reply.nodes, reply.authorities):
         reply.health = "degraded"
+    if upgrading := explain_old_store(context.meta):
+        reply.health = "unavailable"
+        reply.reasons.insert(0, upgrading)
     return reply
 
 

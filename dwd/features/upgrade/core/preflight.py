@@ -362,7 +362,7 @@ def _check_upgrade_path(source: Release, target: Release, finalized: Series, fol
         return build_failed_result(Check.VERSIONS, [fault], "finish the previous upgrade with `dwctl upgrade finalize`")
     between = follows or f"the release after {source.series}"
     fault = f"{source} to {target} skips a version"
-    hint = f"upgrade to {between} and finalize first, or stop the whole cluster (`dwctl help upgrade-by-hand`)"
+    hint = f"upgrade to {between} and finalize first, or stop the whole cluster (`dwctl help manual-upgrades`)"
     return build_failed_result(Check.VERSIONS, [fault], hint)
 
 
