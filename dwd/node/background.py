@@ -144,8 +144,7 @@ class Background:
             topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
             pass_on = storage.host.pass_bulk_socket if isinstance(storage.host, ProcessHost) else None
             FragmentServer(storage.fragments, clock).add_to(network.server, network.bulk, pass_on)
-            storage.host.scrub_days = partial(scrub_days, metadata.client.view, node_context.identity.node_id)
-            storage.host.scrub_limits = partial(get_scrub_limits, metadata.client.view, node_context.identity.node_id)
+            _apply_scrub_settings(storage, metadata, node_context.identity.node_id)
             remote = RemoteFragments(network.channels, clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
@@ -162,7 +161,6 @@ class Background:
             connect_pins(node_context.identity.node_id, network, context, storage.fragments)
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
             workers = WorkerRunner(tasks, clock, node_context.rng)
-            barrier = VersionBarrier(metadata.client, workers, node_context.middleware)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
             jobs = JobStore(meta=metadata.client, kinds=(), clock=clock)
@@ -179,7 +177,7 @@ class Background:
                 catalogue=catalogue,
                 healing=healing,
                 disks=build_device_membership(storage, metadata.client, topology, router, clock, dead_after_ms),
-                barrier=barrier,
+                barrier=VersionBarrier(metadata.client, workers, node_context.middleware),
                 reports=_build_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),
@@ -393,6 +391,11 @@ class Background:
                 tasks=self.tasks,
             ),
         )
+
+
+def _apply_scrub_settings(storage: Storage, metadata: Metadata, node: NodeId) -> None:
+    storage.host.scrub_days = partial(scrub_days, metadata.client.view, node)
+    storage.host.scrub_limits = partial(get_scrub_limits, metadata.client.view, node)
 
 
 def build_discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
