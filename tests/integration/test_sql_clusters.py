@@ -72,7 +72,7 @@ def test_a_bucket_under_hipaa_gives_to_sql_only_what_it_gives_to_s3(make_cluster
     dwctl("settings", "set", "sql.watch.failures=off").good()
     dwctl("bucket", "create", "phi", "--encryption", "on").good()
     client_at(keys, keys["endpoint"]).put_object(Bucket="phi", Key="jones.csv", Body=b"illness\nmeasles\n")
-    dwctl("sql", "table", "create", "charts", "phi/*.csv").good()
+    dwctl("sql", "table", "create", "charts", "phi/*.csv", "--option", "header=true").good()
     dwctl("compliance", "enable", "hipaa", "--bucket", "phi", "--yes").good()
     secure = doors["postgres"]
     plain = replace(secure, options="sslmode=disable")

@@ -45,7 +45,7 @@ USUAL = ("sql.timeout=5m", "sql.memory=128MiB", "sql.temporary_space=8GiB", "sql
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Target, Footprint]]:
     with attacked(tmp_path_factory.mktemp("hostile")) as made:
         made.cluster.dwctl("settings", "set", *USUAL, "sql.queue_time=5m").good()
-        assert made.s3("victim", "PUT", "/victim/secret.csv", b"n\n" + SECRET).status == 200
+        assert made.s3("victim", "PUT", "/victim/secret.csv", b"value\n" + SECRET).status == 200
         assert made.s3("mallory", "PUT", "/mallory/own.csv", b"n\n1\n").status == 200
         assert made.cluster.dwctl("sql", "select 1").good().json["rows"] == [[1]]
         yield made, Footprint(made.cluster)

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import replace
 
+from duckdb import col
+
+from dwd.base.sql_text import quote_identifier
 from dwd.features.sql.core.catalogue import File
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.formats import Format, format_of, parse_format
@@ -12,13 +16,18 @@ from dwd.features.sql.core.read_options import validate_read_options
 from dwd.features.sql.guard.checked import Checked, Read
 from dwd.features.sql.guard.reads import URL_READ
 from dwd.features.sql.worker.files.csv_reader import bind_csv
+from dwd.features.sql.worker.files.expressions import expression
 from dwd.features.sql.worker.files.json_reader import bind_json
 from dwd.features.sql.worker.files.parquet_reader import bind_parquet
+from dwd.features.sql.worker.files.partitions import parse_folders
 from dwd.features.sql.worker.files.source import Source
 from dwd.features.sql.worker.files.usage import Usage
 from dwd.features.sql.worker.query import Query
 
-_BINDERS = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_parquet}
+COMPARED_FILES, COMPARED_ROWS = 3, 2_048
+"""How much of a column is compared with the partition of the same name."""
+_Binder = Callable[[Source], Collection[str]]
+_BINDERS: dict[Format, _Binder] = {Format.CSV: bind_csv, Format.JSON: bind_json, Format.PARQUET: bind_parquet}
 _HIDDEN = re.compile(r"/\.|/_[^/=]*/")
 """Finds names like `.ipynb_checkpoints` and folders like `_old`, which often hold copies of other files."""
 _FORMAT_HINT = "match only one file format, or set format => 'parquet', 'csv' or 'json'"
@@ -64,9 +73,36 @@ def bind_files(query: Query, checked: Checked) -> bool:
             options=options,
             usage=usage,
         )
-        _BINDERS[form](source)
+        columns = set(map(str.lower, _BINDERS[form](source)))
+        for key in () if "hive_partitioning" in options else source.partitions:
+            if key.lower() in columns and usage.needs(key):
+                _require_same_as_folders(source, _BINDERS[form], key)
         sampled |= len(source.sample(when_pruned=1)) < len(source.files)
     return sampled
+
+
+def _require_same_as_folders(source: Source, bind: _Binder, key: str) -> None:
+    """Raises sql.invalid_file if the files' column `key` differs from the partition that hides it.
+
+    Some writers repeat the partition in each row. Only a sample is compared, because a check of every row would keep
+    DuckDB from skipping partitions.
+    """
+    sample = source.sample(when_pruned=COMPARED_FILES)
+    types = {name: kind for name, kind in source.options.get("types", {}).items() if name.lower() == key.lower()}
+    options = {**source.options, "hive_partitioning": False, "sample_size": COMPARED_ROWS, "types": types}
+    for index in sorted({step * (len(sample) - 1) // (COMPARED_FILES - 1) for step in range(COMPARED_FILES)}):
+        file, name = sample[index], f"{source.name}#own{index}"
+        own = replace(source, name=name, files=[file], options=options, usage=Usage(f"SELECT {quote_identifier(key)}"))
+        if key.lower() not in map(str.lower, bind(own)):
+            continue
+        rows = source.query.connection.sql(f"FROM {quote_identifier(name)}")
+        rows = rows.select(col(key).alias("own")).limit(COMPARED_ROWS)
+        folder = expression(parse_folders(file)[key]).try_cast(rows.types[0])
+        if rows.filter(col("own").isnotnull() & (folder.isnull() | (col("own") != folder))).limit(1).fetchall():
+            raise Failure.INVALID_FILE.error(
+                f"column {key!r} of {file.path} differs from the folder of the same name",
+                hint="set hive_partitioning => false to read the column, or hive_partitioning => true for the folder",
+            )
 
 
 def _reject_table_format_files(read: Read, files: Sequence[File]) -> None:

@@ -107,7 +107,8 @@ class Conversion:
             if not self.notation.formats:
                 return self.notation.doubt, f"set decimal_separator => ',' or '.'; {as_text}"
             example = self.notation.formats[0].partition(" ")[0]
-            return self.notation.doubt, f"specify the format, such as dateformat => '{example}'; {as_text}"
+            century = ", where %y means 1969 to 2068" if "%y" in example else ""
+            return self.notation.doubt, f"specify the format, such as dateformat => '{example}'{century}; {as_text}"
         if self.declared:
             option = "dateformat" if _has_date(self.type) else "nullstr" if self.option == "types" else "another type"
             return f"is not a valid {self.type}", f"set {option}; {as_text}"

@@ -1,7 +1,7 @@
 """Detects a CSV file's dialect, its header, and any title lines above the header, from the file's first lines.
 
 Invariant: lines are skipped automatically only if they are above a header. If they could also be data rows, detection
-fails, and the user must set the `skip` option.
+fails, and the user must set the `skip` option. Likewise, a first line that could be a header or data needs `header`.
 """
 
 from __future__ import annotations
@@ -29,6 +29,12 @@ _SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.I
 _NO_VALUE = MISSING | {""}
 _YEAR = re.compile(r"(19|20)\d\d")
 _DATE_OR_TIME = re.compile(r"\d+[-/.]\d\d?[-/.]\d+.*|\d+:\d\d.*|.*[A-Za-z]{3}.*\d{4}")
+_USUAL_NAME = re.compile(
+    r"(?:[a-z]+[ _-])*(?:name|id|code)|(?:user|first|last|file|host)(?:name|id)|key|value|type|title|description"
+    r"|comment|label|category|status|date|time|e-?mail|address|city|country|region|url|path|host|customer|product",
+    re.IGNORECASE,
+)
+_NOT_IN_NAMES = re.compile(r"[\d@]")
 _STARTS_WITH_NUMBER = re.compile(r"\W*\d")
 
 
@@ -58,8 +64,10 @@ class Head:
 
     This is true if the header has text above typed values such as numbers, or if its cells name time periods.
     """
+    doubt: DwError | None = None
+    """The error to raise unless another file or the query confirms the header. It is None if the header is certain."""
     notice: str = ""
-    """A message that tells the user how the header was guessed. It is empty if there is nothing to report."""
+    """A message about a line that is read in the only way that fits, but may surprise the user."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +102,8 @@ def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
         rows = rows[_count_title_rows(rows, path, options) :]
     first = rows[0]
     has_header = options["header"] if "header" in options else _has_header(rows, path, options)
+    if has_header and "header" not in options:
+        _reject_second_header(rows, path, options)
     width = _count_columns(rows, dialect.rows(text), options, has_header=has_header)
     above = first.end if has_header else int(bool(sep))
     repeatable = has_header and width > 1
@@ -111,7 +121,8 @@ def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
         newline=b"\r\n" if lines[first.end - 1].endswith(b"\r\n") else b"\n",
         header_line=lines[first.start].rstrip(b"\r\n") if repeatable and first.end == first.start + 1 else b"",
         distinct=_is_evident_header(rows) or _has_period_headings(rows),
-        notice="" if "header" in options else _describe_guess(rows, path, options, has_header=has_header),
+        doubt=_unclear_header_error(first, path, options) if has_header and _could_be_data(rows, options) else None,
+        notice="" if has_header or options.keys() & {"header", "columns", "names"} else _describe_no_header(path),
     )
 
 
@@ -228,25 +239,56 @@ def _reject_title_in_single_column_file(rows: Sequence[_Row], path: str) -> None
             raise _unclear_start_error(path, rows[index].start)
 
 
-def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_header: bool) -> str:
-    """Returns a notice if the first lines could be read in another way."""
-    line = options.get("skip", 0) + rows[0].start + 1
-    if not has_header:
-        named = options.keys() & {"columns", "names"}
-        return "" if named else f"line {line} of {path} is read as data; set header => true if it is the header"
-    if any(map(looks_like_non_text, rows[0].cells)):
-        return f"line {line} of {path} is read as the header; set header => false if it is data"
+def _describe_no_header(path: str) -> str:
+    return f"{path} has no header, since its first line looks like the others; set header => true if it has one"
+
+
+def _reject_second_header(rows: Sequence[_Row], path: str, options: Options) -> None:
+    """Raises sql.invalid_file if the line below the header could hold units or more headings."""
     if len(rows) < 3 or rows[1].cells == rows[0].cells or options.keys() & {"all_varchar", "columns", "types"}:
-        return ""
-    has_nulls = set(rows[1].cells) & set(filter(None, options.get("nullstr", ())))
-    has_words = not any(map(looks_like_non_text, rows[1].cells)) and _has_word_above_values(rows[1:])
-    if has_nulls or not (has_words or _has_period_headings(rows[1:])):
-        return ""
-    above = options.get("skip", 0) + rows[1].start
-    return (
-        f"line {above + 1} of {path} is read as data, which can make its columns text; "
-        f"if it contains units or a second header, set skip => {above} and names"
-    )
+        return
+    cells = rows[1].cells
+    if set(cells) & set(filter(None, options.get("nullstr", ()))):
+        return
+    words = 0 if any(map(looks_like_non_text, cells)) else _count_words_above_values(rows[1:])
+    if words > 1 or (words and not cells[0]) or _has_period_headings(rows[1:]):
+        line = options.get("skip", 0) + rows[1].start + 1
+        raise Failure.INVALID_FILE.error(
+            f"line {line} of {path} could be units, a second header or a data row",
+            hint=f"set skip => {line} and names to skip it, or header => true to keep it as data",
+        )
+
+
+def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
+    """Tells whether the first row, which may be the header, could as well be a data row.
+
+    Among text, a header shows by a usual column name, or by lacking the digits or addresses of a column.
+    """
+    if options.keys() & {"header", "names", "columns", "types", "normalize_names", "keep_repeated_headers"}:
+        return False
+    cells = rows[0].cells
+    if _is_evident_header(rows) or _has_period_headings(rows) or _has_pandas_headings(cells):
+        return False
+    others = [row.cells for row in rows[1:] if row.cells != cells or len(cells) == 1]
+    if any(name and name == value for other in others for name, value in zip(cells, other, strict=False)):
+        return True
+    is_repeated = len(others) < len(rows) - 1  # the reader then asks for keep_repeated_headers
+    if is_repeated or any(map(_USUAL_NAME.fullmatch, cells)):
+        return False
+    if len(cells) == 1 or any(map(_NOT_IN_NAMES.search, cells)):
+        return True
+    columns = (_sample_column(rows, column) for column in range(len(cells)))
+    return not any(2 * len(list(filter(_NOT_IN_NAMES.search, values))) > max(len(values), 2) for values in columns)
+
+
+def _has_pandas_headings(cells: Sequence[str]) -> bool:
+    """Pandas leaves the name of its index empty, and numbers the columns that have no names."""
+    return len(cells) > 2 and list(cells) == ["", *map(str, range(len(cells) - 1))]
+
+
+def _unclear_header_error(row: _Row, path: str, options: Options) -> DwError:
+    message = f"line {options.get('skip', 0) + row.start + 1} of {path} could be a header or a data row"
+    return Failure.INVALID_FILE.error(message, hint="set header => true or header => false")
 
 
 def _unclear_start_error(path: str, line: int) -> DwError:
@@ -268,16 +310,19 @@ def _sample_column(rows: Sequence[_Row], column: int) -> list[str]:
 
 
 def _has_text_above_values(rows: Sequence[_Row]) -> bool:
-    named = (
-        column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not looks_like_non_text(cell)
-    )
-    return any((values := _sample_column(rows, column)) and all(map(looks_like_non_text, values)) for column in named)
+    return any(_is_text_above_values(rows, column) for column in range(len(rows[0].cells)))
 
 
-def _has_word_above_values(rows: Sequence[_Row]) -> bool:
-    """Returns whether the first row has a word above a column of typed values. +1.5 and <5 do not count as words."""
-    words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
-    return _has_text_above_values([replace(rows[0], cells=words), *rows[1:]])
+def _is_text_above_values(rows: Sequence[_Row], column: int) -> bool:
+    if (cell := rows[0].cells[column]) in _NO_VALUE or looks_like_non_text(cell):
+        return False
+    return bool(values := _sample_column(rows, column)) and all(map(looks_like_non_text, values))
+
+
+def _count_words_above_values(rows: Sequence[_Row]) -> int:
+    """Counts the words of the first row that are above a column of typed values. +1.5 and <5 are no words."""
+    words = (column for column, cell in enumerate(rows[0].cells) if not _STARTS_WITH_NUMBER.match(cell))
+    return sum(_is_text_above_values(rows, column) for column in words)
 
 
 def _has_period_headings(rows: Sequence[_Row]) -> bool:
@@ -311,6 +356,7 @@ def _is_evident_header(rows: Sequence[_Row]) -> bool:
 
 
 def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
+    """Tells whether the first row may be a header. `_could_be_data` then tells whether that is certain."""
     nulls = options.get("nullstr", ())
     rows = (
         [replace(row, cells=["" if cell in nulls else cell for cell in row.cells]) for row in rows] if nulls else rows
@@ -324,20 +370,16 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
     if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _has_text_above_values(rows)):
         return True
     if typed:
-        if _has_period_headings(rows) or _has_word_above_values(rows):
+        if _has_period_headings(rows) or _count_words_above_values(rows) or _has_pandas_headings(cells):
             return True
         numbered = len(typed) > 1 and list(typed.values()) == list(map(str, range(len(typed))))
         columns = [values for column in typed if (values := _sample_column(rows, column))]
-        if numbered:  # pandas numbers the columns that have no names, and leaves the name of its index empty
-            integers = any(value.lstrip("-").isdecimal() for values in columns for value in values)
-            return not cells[0] or _has_text_above_values(rows) or (bool(columns) and not integers)
         years = columns and all(map(_YEAR.fullmatch, typed.values()))
-        if not years or any(all(map(_YEAR.fullmatch, values)) for values in columns):
+        if not numbered and (not years or any(all(map(_YEAR.fullmatch, values)) for values in columns)):
             return False
         if _has_text_above_values(rows):
             return True
-    message = f"line {options.get('skip', 0) + rows[0].start + 1} of {path} could be a header or a data row"
-    raise Failure.INVALID_FILE.error(message, hint="set header => true or header => false")
+    raise _unclear_header_error(rows[0], path, options)
 
 
 def _count_columns(

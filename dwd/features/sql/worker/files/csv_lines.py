@@ -181,13 +181,11 @@ class LineNormalizer:
         return self._tokens.sub(lambda token: token[1] or self._newline, rows)
 
 
-def reject_totals_row(
-    blocks: Iterable[bytes], dialect: Dialect, path: str, notify: Callable[[str], None] | None = None
-) -> Iterator[bytes]:
-    """Passes the blocks through, and raises sql.invalid_file if the last row holds the totals of the other rows.
+def reject_totals_row(blocks: Iterable[bytes], dialect: Dialect, path: str) -> Iterator[bytes]:
+    """Passes the blocks through, and raises sql.invalid_file if the last row may hold totals.
 
-    With such a row, a sum over the file would count every value twice. If the last row has a label such as "Total" but
-    its numbers do not match the sums, `notify` is called with a notice instead.
+    With such a row, a sum over the file would count every value twice. A label such as "Somme", which may also be a
+    name, counts only if the row's numbers match the sums.
     """
     tail: deque[bytes] = deque(maxlen=SUMMED_BLOCKS)
     whole = True
@@ -199,15 +197,17 @@ def reject_totals_row(
     line = tail[-1].rstrip(b"\r\n").rpartition(b"\n")[2] if tail else b""
     if not re2.fullmatch(_build_totals_pattern(dialect).encode(), line, _BYTEWISE):
         return
-    start = line[:40].decode(errors="replace")
-    hint = "set keep_totals => false to skip all such rows, or keep_totals => true to keep them"
+    error = Failure.INVALID_FILE.error(
+        f"the last line of {path} may contain totals: {line[:40].decode(errors='replace')!r}",
+        hint="set keep_totals => false to skip all such rows, or keep_totals => true to keep them",
+    )
+    if re.search(rb"(?i)tota|gesamt", line):
+        raise error
     *sections, _ = re.split(rf"(?m)^{_build_totals_pattern(dialect)}\r?$".encode(), b"".join(tail))
     for summed in (sections, sections[-1:]):  # a subtotal covers only the rows after the previous one
         *rows, totals = (fields for _, fields in dialect.rows(b"".join([*summed, line]).decode(errors="replace")))
         if _matches_column_sum(rows, totals, whole=whole or len(summed) < len(sections)):
-            raise Failure.INVALID_FILE.error(f"the last line of {path} may contain totals: {start!r}", hint=hint)
-    if notify:
-        notify(f"the last line of {path} is read as data, although it is named like a total: {start!r}; {hint}")
+            raise error
 
 
 def _matches_column_sum(rows: list[list[str]], totals: list[str], *, whole: bool) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from itertools import chain, zip_longest
 
@@ -29,12 +29,11 @@ from dwd.features.sql.worker.files.csv_lines import (
     reject_totals_row,
 )
 from dwd.features.sql.worker.files.expressions import call, case_when, error_expression, expression
-from dwd.features.sql.worker.files.inference import Candidates, NumbersAsText, common_type
+from dwd.features.sql.worker.files.inference import Candidates, NumbersAsText, VersionNumbers, common_type
 from dwd.features.sql.worker.files.notations import (
     BOOLEANS,
     DATES_WITH_NAMES,
     NUMBERS,
-    SHORT_DATES,
     SIGNED_FRACTION,
     SYMMETRIC_DATES,
     Notation,
@@ -53,11 +52,12 @@ Each CSV layout in a set of files needs its own scan, and each scan keeps a buff
 the scans.
 """
 _EMPTY = Layout(dialect=Dialect(delimiter=",", quote='"', escape='"', comment=""), width=1, header=())
+_SHORT_DOTTED_DATES = (("%d.%m.%y",), ("%m.%d.%y",), ("%y.%m.%d",))
 _normalizer = lru_cache(maxsize=16)(LineNormalizer)
 
 
-def bind_csv(source: Source) -> None:
-    """Creates the view for a set of CSV files. Raises sql.invalid_file or sql.invalid_read."""
+def bind_csv(source: Source) -> Collection[str]:
+    """Creates the view for a set of CSV files, and returns their columns. Raises sql.invalid_file or invalid_read."""
     groups = _group_files(source)
     names: dict[str, str] = {}
     for group in groups:
@@ -66,7 +66,7 @@ def bind_csv(source: Source) -> None:
             raise Failure.INVALID_FILE.error(message, hint="set header and names, or set union_by_name => true")
         names |= {name.lower(): name for name in group.names if name.lower() not in names}
         group.resolve_decimal_separators()
-        group.mark_dotted_dates_undecided()
+        group.mark_possible_versions()
     if unknown := groups[0].declared.keys() - names.keys():
         message = f"{groups[0].first.path} has no column {min(unknown)!r}"
         raise Failure.INVALID_READ.error(
@@ -76,6 +76,7 @@ def bind_csv(source: Source) -> None:
         name: common_type(part.columns[key] for part in groups if key in part.columns) for key, name in names.items()
     }
     source.create_union_view([group.build_relation(number, len(groups), types) for number, group in enumerate(groups)])
+    return names
 
 
 def _group_files(source: Source) -> list[_Group]:
@@ -94,12 +95,25 @@ def _group_files(source: Source) -> list[_Group]:
                 groups[head.layout].add_file_sample(file, head, chunks)
         if len(groups) == 1:
             break
+    _require_certain_headers(source, [head for head in heads.values() if head])
     result = list(groups.values()) or [_Group(source, _EMPTY, b"\n", source.files[0])]
     usual = next((head for head in heads.values() if head and head.layout.header and head.prefix.endswith(b"\n")), None)
     for file in source.files:
         head = heads.get(file, usual)
         (groups[head.layout] if head else result[0]).files[file] = head
     return result
+
+
+def _require_certain_headers(source: Source, heads: Sequence[Head]) -> None:
+    """Raises sql.invalid_file for a header that could be data.
+
+    The header is certain if another file shows it to be one, or if the query uses one of its names.
+    """
+    certain = {head.layout.header for head in heads if not head.doubt}
+    for head in heads:
+        header = head.layout.header
+        if head.doubt and header not in certain and source.usage.named.isdisjoint(map(str.lower, header)):
+            raise head.doubt
 
 
 def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
@@ -150,11 +164,9 @@ class _Group:
         declared = {**options.get("columns", {}), **options.get("types", {})}
         self.declared = {name.lower(): source.parse_type(kind) for name, kind in declared.items()}
         numbers = [form for form in NUMBERS if form.decimal in {"", options.get("decimal_separator", form.decimal)}]
-        short, symmetric = ((), ()) if "dateformat" in options else (SHORT_DATES, SYMMETRIC_DATES)
+        symmetric = () if "dateformat" in options else SYMMETRIC_DATES
         temporal = [*temporal_notations(options, "-/."), *DATES_WITH_NAMES]
-        stated_first = sorted((*BOOLEANS, *numbers, *short, *symmetric, *temporal), key=_rank_notation)
-        if "timestampformat" not in options:
-            temporal = [*short, *temporal]
+        stated_first = sorted((*BOOLEANS, *numbers, *symmetric, *temporal), key=_rank_notation)
         any_type = () if options.get("all_varchar") else stated_first
         self.columns = {
             key: Candidates(notations_for(self.declared[key], numbers, temporal) if key in self.declared else any_type)
@@ -162,11 +174,12 @@ class _Group:
         }
         self._sorted_positions = source.usage.sorted_positions(source.name)
         inferred = self.columns.keys() - self.declared.keys() if any_type else set()
+        self._versions = {key: VersionNumbers() for key in inferred if "decimal_separator" not in options}
         # The position of a column is known only when all files are sampled.
         ordered = inferred if self._sorted_positions else filter(source.usage.depends_on_order, inferred)
         self._ordered = {key: NumbersAsText((*numbers, *temporal), source.query.connection) for key in ordered}
         for position, key in enumerate(self.columns, 1):
-            # Queries that need no number get +1.5 as text, as in earlier releases.
+            # Queries that need no number get +1.5 as text, with its sign.
             needs_number = key in inferred and (
                 position in self._sorted_positions or source.usage.depends_on_order(key)
             )
@@ -187,6 +200,8 @@ class _Group:
             for key, values in zip(self.columns, zip_longest(*rows, fillvalue=""), strict=False):
                 texts = set(values) - nulls
                 self.columns[key].add_samples(texts, self._source.query.connection)
+                if key in self._versions:
+                    self._versions[key].add_samples(texts)
                 if key in self._ordered:
                     self._ordered[key].add_samples(
                         texts, DEFERRED_VALUES_MAX // width if self.columns[key].notations else 0
@@ -198,35 +213,40 @@ class _Group:
     def resolve_decimal_separators(self) -> None:
         """Decides whether the separator in 1.234 or 1,234 marks decimals or thousands.
 
-        The decision is based on the other columns and on the field delimiter.
+        Other columns can confirm that it marks decimals. They never prove that it marks thousands, because a file may
+        have coordinates like 50.735 beside prices like 2,50. Only a file with commas between its fields, and with
+        decimal points, has no other use for the comma in 1,234.
         """
         if "decimal_separator" in self._options:
             return
         delimiter = self._layout.dialect.delimiter
-        shown = {mark for item in self.columns.values() if len(item.decimals) == 1 for mark in item.decimals}
         lists = {key for key, column in self.columns.items() if delimiter == "," and _may_be_comma_lists(column)}
-        has_commas = any(column.decimals == {","} for key, column in self.columns.items() if key not in lists)
+        decided = (column.decimals for key, column in self.columns.items() if key not in lists)
+        shown = {mark for decimals in decided if len(decimals) == 1 for mark in decimals}
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
             best = candidates.choose_notation()
             if key in lists:
                 self._leave_undecided(key, position, "could be a number with a decimal comma or a list")
             elif best and len(candidates.decimals) > 1:
                 why = "is among numbers whose separator could mark decimals or thousands"
-                if len(shown) == 1 and (has_commas or not lists or best.decimal == ","):
+                if shown == {best.decimal} or (shown == {"."} and delimiter == ","):
                     candidates.set_decimal_separator(min(shown))
-                elif best.decimal == "." and (delimiter == "," or (delimiter != ";" and not shown)):
+                elif best.decimal == "." and not shown and delimiter != ";":
                     candidates.set_decimal_separator(".")
                 elif best.decimal == ",":
                     self._leave_undecided(key, position, why)
                 else:
                     candidates.mark_ambiguous(why)
 
-    def mark_dotted_dates_undecided(self) -> None:
-        """Keeps values like 22.04.01 from being read as dates, because they may be version numbers."""
+    def mark_possible_versions(self) -> None:
+        """Keeps values like 22.04.01 from being read as dates, and 1.10 as a number, because they may be versions."""
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
-            best = candidates.choose_notation()
-            if best and best.formats == ("%d.%m.%y",) and "dateformat" not in self._options and best.doubt:
+            if not (best := candidates.choose_notation()):
+                continue
+            if best.doubt and "dateformat" not in self._options and best.formats in _SHORT_DOTTED_DATES:
                 self._leave_undecided(key, position, best.doubt, option="dateformat")
+            elif key in self._versions and (example := self._versions[key].find_example()):
+                candidates.mark_ambiguous(f"is among values like {example} that could be numbers or versions")
 
     def _leave_undecided(self, key: str, position: int, why: str, option: str = "decimal_separator") -> None:
         """Handles a column whose values could be read in more than one way.
@@ -286,8 +306,6 @@ class _Group:
                 failure = error_expression(f"column {name!r}", text, "is empty in the sampled rows", hint)
                 text = case_when(text.try_cast(DOUBLE).isnotnull(), failure, text)
         notation = candidates.choose_notation(kind) if declared is None else candidates.choose_declared_notation()
-        if notation and notation in SHORT_DATES:
-            self._add_column_notice(name, "has two-digit years, which are read as 1969 to 2068")
         return Conversion(
             name=name,
             text=text,
@@ -311,7 +329,7 @@ class _Group:
         if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
             blocks = reject_repeated_header(blocks, head.header_line + self._newline, file.path)
         if "keep_totals" not in self._options:
-            blocks = reject_totals_row(blocks, self._layout.dialect, file.path, self._source.query.add_notice)
+            blocks = reject_totals_row(blocks, self._layout.dialect, file.path)
         yield from blocks
 
     def _read_blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:

@@ -13,13 +13,15 @@ from dwd.features.sql.worker.files.notations import (
     ANY_FRACTION,
     EXACT_DIGITS,
     MISSING,
-    SHORT_DATES,
     WITH_UNITS,
     Notation,
 )
 
+VERSIONS_MAX = 1_000
+"""A column with more distinct values than this holds no versions."""
 _ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
 _NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
+_VERSIONS = re.compile(r"(?: *(?:\d++(?:\.(?:0|[1-9]\d*+))?)? *\n)*+")
 _NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][048]-)(?<![13579][26]-)02-29)")
 
 
@@ -103,14 +105,37 @@ class Candidates:
             (notation for notation in (self._fitting if kind else self.notations) if kind in {None, notation.type}),
             None,
         )
-        if first and first in SHORT_DATES:
-            orders = sum(other.type == first.type and other in SHORT_DATES for other in self._fitting)
-            return first if orders == 1 else replace(first, doubt="fits several orders of day, month and year")
         # Dates with dots begin with the day wherever they are usual.
         day_first = first and first.pattern and not first.doubt and "".join(first.formats).startswith(("%d/", "%d-"))
         if first and day_first and any("".join(notation.formats).startswith("%m") for notation in self.notations):
             return replace(first, doubt="could start with the day or the month")
         return first
+
+
+class VersionNumbers:
+    """Detects a column of versions such as 1.9 and 1.10. As numbers, 1.10 would equal 1.1, and sort before 1.9."""
+
+    def __init__(self) -> None:
+        self._values: set[str] | None = set()
+        """The sampled values, or None once one of them is no version."""
+
+    def add_samples(self, texts: set[str]) -> None:
+        if self._values is not None:
+            values = self._values | texts
+            fits = len(values) <= VERSIONS_MAX and _VERSIONS.fullmatch("\n".join(texts) + "\n")
+            self._values = values if fits else None
+
+    def find_example(self) -> str | None:
+        """Returns a value that ends in a zero, although another with the same whole part has fewer decimals.
+
+        Programs write numbers either all with the same decimals, or all without such zeros.
+        """
+        versions = [(value, *value.strip().split(".", 1)) for value in sorted(self._values or ()) if "." in value]
+        shortest: dict[str, int] = {}
+        for _, major, minor in versions:
+            shortest[major] = min(len(minor), shortest.get(major, len(minor)))
+        padded = (value for value, major, minor in versions if minor.endswith("0") and len(minor) > shortest[major])
+        return next(padded, None)
 
 
 class NumbersAsText:

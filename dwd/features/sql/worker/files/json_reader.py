@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -30,11 +30,17 @@ _NOT_FINITE = re.compile(r'("(?:[^"\\]|\\.)*")|-?(?:nan|inf(?:inity)?)', re.IGNO
 _DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_constant=Fraction)
 
 
-def bind_json(source: Source) -> None:
-    """Creates the view for a set of JSON files. Raises sql.invalid_file, sql.invalid_read or sql.too_complex."""
-    source.create_union_view(
-        [_read_declared_columns(source) if "columns" in source.options else _read_inferred_columns(source)]
-    )
+def bind_json(source: Source) -> Collection[str]:
+    """Creates the view for a set of JSON files, and returns their columns.
+
+    Raises sql.invalid_file, sql.invalid_read or sql.too_complex.
+    """
+    if "columns" in source.options:
+        source.create_union_view([_read_declared_columns(source)])
+        return list(source.options["columns"])
+    shape = _sample_shape(source)
+    source.create_union_view([_read_inferred_columns(source, shape)])
+    return shape.fields
 
 
 def _register_files(source: Source, *, fractions: bool) -> list[str]:
@@ -75,8 +81,8 @@ def _read_declared_columns(source: Source) -> DuckDBPyRelation:
     return source.project(_scan(source, declared, fractions=as_text), columns)
 
 
-def _read_inferred_columns(source: Source) -> DuckDBPyRelation:
-    shape, document = _sample_shape(source), col(_DOCUMENT)
+def _read_inferred_columns(source: Source, shape: Shape) -> DuckDBPyRelation:
+    document = col(_DOCUMENT)
     if not shape.is_struct:
         scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)
         return source.project(scan, {"json": shape.convert(document)})

@@ -218,23 +218,13 @@ def _make_regional_dates(marks: str) -> Iterator[Notation]:
             yield from _make_dates(joined((r"\d{4}", _MONTH, _DAY)), mark.join(("%Y", "%m", "%d")))
         yield from _make_dates(joined((_DAY, _MONTH, r"[129]\d{3}")), mark.join(("%d", "%m", "%Y")))
         yield from _make_dates(joined((_MONTH, _DAY, r"[129]\d{3}")), mark.join(("%m", "%d", "%Y")))
-        orders = ((_DAY, _MONTH, r"\d\d"), (_MONTH, _DAY, r"\d\d"), (r"\d\d", _MONTH, _DAY))
-        short = "|".join(map(joined, orders))
-        yield Notation(
-            type="DATE",
-            pattern=f"(?:{short if mark == '/' else short.replace('0?', '0')}){_CLOCK}",  # 1.2.10 is a version
-            formats=(mark.join(("%d", "%m", "%y")),),
-            doubt="looks like a date with a two-digit year",
-        )
-
-
-def _make_short_dates() -> Iterator[Notation]:
-    for mark in "/-":
         for order in ("dmy", "mdy", "ymd"):
-            pattern = mark.join({"d": _DAY, "m": _MONTH, "y": r"\d\d"}[part] for part in order)
-            padded = mark != "/" or order == "ymd"
-            yield from _make_dates(
-                pattern.replace("0?", "0") if padded else pattern, mark.join(f"%{part}" for part in order)
+            pattern = joined({"d": _DAY, "m": _MONTH, "y": r"\d\d"}[part] for part in order)
+            yield Notation(
+                type="DATE",
+                pattern=(pattern if mark == "/" else pattern.replace("0?", "0")) + _CLOCK,  # 1.2.10 is a version
+                formats=(mark.join(f"%{part}" for part in order),),
+                doubt="looks like a date with a two-digit year",
             )
 
 
@@ -253,8 +243,6 @@ def _make_dates_with_names() -> Iterator[Notation]:
 
 
 DATES_WITH_NAMES = tuple(_make_dates_with_names())
-SHORT_DATES = tuple(_make_short_dates())
-"""Dates with a two-digit year."""
 SYMMETRIC_DATES = tuple(_make_symmetric_dates())
 """Dates like 1/1/2024, which are the same whether the day or the month comes first."""
 BOOLEANS = (
@@ -339,5 +327,5 @@ def looks_like_non_text(value: str) -> bool:
 
 _ALL = (*DATES_WITH_NAMES, *BOOLEANS, *NUMBERS, *temporal_notations({}, "-/."))
 _ANY = "|".join([r"[-+]?\d+", *(notation.pattern for notation in _ALL if notation is not BOOLEANS[1])])
-for _pattern in (_ANY, *(notation.pattern for notation in (*_ALL, *SHORT_DATES, *SYMMETRIC_DATES))):
+for _pattern in (_ANY, *(notation.pattern for notation in (*_ALL, *SYMMETRIC_DATES))):
     _compile_for_lines(_pattern)  # once in the template, and not in each worker

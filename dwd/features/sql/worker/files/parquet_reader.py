@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import re
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import lru_cache, partial
@@ -50,15 +50,15 @@ _Schema = tuple[tuple[str, str], ...]
 """The name of each column in lower case, with its type."""
 
 
-def bind_parquet(source: Source) -> None:
-    """Creates the view for a set of Parquet files. Raises sql.invalid_file."""
+def bind_parquet(source: Source) -> Collection[str]:
+    """Creates the view for a set of Parquet files, and returns their columns. Raises sql.invalid_file."""
     sample = source.sample(when_pruned=1)
     schemas = _read_schemas(source, sample)
     if len(set(schemas.values())) > 1:
         _bind_mixed_schemas(
             source, schemas | _read_schemas(source, [file for file in source.files if file not in schemas])
         )
-        return
+        return {name for schema in schemas.values() for name, _ in schema}
     expected = dict(schemas[sample[0]])
     used = source.usage.columns if len(sample) < len(source.files) else None
 
@@ -74,6 +74,7 @@ def bind_parquet(source: Source) -> None:
         _create_combined_view(source, [source.scan(0, "read_parquet", urls, options)])
     else:
         source.create_view(source.name, "read_parquet", urls, options | source.pick_options("filename"))
+    return expected
 
 
 def _read_schemas(source: Source, files: Sequence[File]) -> dict[File, _Schema]:

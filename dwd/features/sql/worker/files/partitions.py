@@ -30,7 +30,7 @@ def infer_partition_types(files: Sequence[File], options: Options) -> dict[str, 
     declared = {name.lower(): kind for name, kind in options.get("hive_types", {}).items()}
     if options.get("hive_partitioning") is False:
         return {}
-    parsed = [dict(reversed(_FOLDER.findall(file.path))) for file in files]
+    parsed = [parse_folders(file) for file in files]
     if odd := next(
         (file for file, folders in zip(files, parsed, strict=True) if folders.keys() != parsed[0].keys()), None
     ):
@@ -39,7 +39,7 @@ def infer_partition_types(files: Sequence[File], options: Options) -> dict[str, 
             raise Failure.INVALID_READ.error(message, hint="match fewer files, or set hive_partitioning => false")
         return {}
     types = {
-        key: declared.pop(key.lower(), "") or _infer_type({unquote(folders[key]) for folders in parsed} - _NULLS)
+        key: declared.pop(key.lower(), "") or _infer_type({folders[key] for folders in parsed} - _NULLS)
         for key in sorted(parsed[0])
     }
     if declared:
@@ -48,6 +48,11 @@ def infer_partition_types(files: Sequence[File], options: Options) -> dict[str, 
             message, hint="in hive_types, use the partition names from folders such as day=1"
         )
     return types
+
+
+def parse_folders(file: File) -> dict[str, str]:
+    """Returns the value of each partition in the file's path."""
+    return {key: unquote(value) for key, value in reversed(_FOLDER.findall(file.path))}
 
 
 def _infer_type(values: set[str]) -> str:

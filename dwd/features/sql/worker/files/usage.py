@@ -38,6 +38,11 @@ class Usage:
                 or any(name.lower() in tables for name in _get_name_parts(node)[-1:])
             ):
                 return None
+        return self.named
+
+    @cached_property
+    def named(self) -> frozenset[str]:
+        """The columns that the statement spells out."""
         return frozenset(name for node in self._nodes for name in _list_column_names(node))
 
     def needs(self, column: str) -> bool:

@@ -97,16 +97,29 @@ def test_a_column_gets_a_type_only_if_no_value_changes() -> None:
     [
         (b"a,b\n1,x\n2,y,z\n", "line 3", "ignore_errors => true", (1, "x")),
         (b"Title\n\na,b\n1,x\n \n2\n", "line 6", "null_padding => true", (2, None)),
-        (b"a,b\n1,x\n# end\n", "line 3", "comment => '#'", (1, "x")),
+        (b"id,b\n1,x\n# end\n", "line 3", "comment => '#'", (1, "x")),
         (b'a,b\n1,"x\n2,y\n', "line 2", "quote => ''", (2, "y")),
         (b"a,b\n1,\x80\n", "line 2", "encoding => 'windows-1252'", (1, "€")),
         (b"a\n3/4/2026\n", "column 'a'", "dateformat => '%d/%m/%Y'", (dt.date(2026, 4, 3),)),
         (b"a\n13/04/26\n", "column 'a'", "dateformat => '%d/%m/%y'", (dt.date(2026, 4, 13),)),
+        (b"a\n12/31/24\n", "two-digit year", "dateformat => '%m/%d/%y'", (dt.date(2024, 12, 31),)),
+        (b"a;b\n50.735;2,50\n", "column 'a'", "decimal_separator => ','", (50735, 2.5)),
+        (b"a;b\n50.735;1.234,50\n", "column 'a'", "types => {'a': 'VARCHAR'}", ("50.735", 1234.5)),
+        (b"a\n1.1\n1.9\n1.10\n", "numbers or versions", "types => {'a': 'VARCHAR'}", ("1.10",)),
+        (b"a@mail.test\nb@mail.test\n", "line 1", "header => false", ("b@mail.test",)),
+        (b"Ann,Kansas City\nBob,Lyon\n", "line 1", "header => false", ("Bob", "Lyon")),
+        (b"Ann,customer\nBob,customer\n", "line 1", "header => false", ("Bob", "customer")),
+        (b"Ann,Bonn\nBob,Lyon\n", "line 1", "header => false", ("Bob", "Lyon")),
+        (b"dose,0.5,1.0\n1,4,5", "line 1", "header => true", (1, 4, 5)),
+        (b"0,1\n1,5", "line 1", "header => false", (1, 5)),
+        (b"a,b,c\nx,2023,2024\ny,4,5", "line 2", "header => true", ("y", 4, 5)),
+        (b"city,price\n,EUR\nBonn,4", "line 2", "header => true", ("Bonn", "4")),
+        (b"a,b\nx,4\ny,6\nTotal,5", "last line", "keep_totals => false", ("y", 6)),
         (b"a;b\nx;1.234\n", "column 'b'", "decimal_separator => ','", ("x", 1234)),
         (b"name,2023\nx,4\n", "line 1", "header => true", ("x", 4)),
         (b"x,,y\na,b,c\n1,2,3\n", "line 2", "skip => 1", (1, 2, 3)),
         (b"total,5\n\na,b,c\n1,2,3\n", "line 3", "skip => 2", (1, 2, 3)),
-        (b"a,b;c\nd,e;f\n", "ambiguous delimiter", "delim => ';'", ("d,e", "f")),
+        (b"a,b;name\nd,e;f\n", "ambiguous delimiter", "delim => ';'", ("d,e", "f")),
         (b"a,b\nx,1\nSubtotal,1\nTotal,1\n,\n", "last line", "keep_totals => false", ("x", 1)),
         (b"a,b\nx,5\nSubtotal,5\ny,7\nSubtotal,7", "last line", "keep_totals => false", ("y", 7)),
         (b'a;b\r\nx;1,5\r\n"Summe:";1,5', "last line", "keep_totals => true", ("Summe:", 1.5)),
@@ -155,7 +168,7 @@ def test_a_value_after_the_sample_is_never_changed(early: str, late: str, kept: 
         (b"a||a\nNA||2", "sep => '||', nullstr => 'NA'", [{"a": None, "a_1": 2}]),
         (b'*,"b\n"".c"\n1,2,3', "strict_mode => false", [{"*": 1, 'b\n".c': 2}]),
         (b'a\tb\n1\t"x\\"y"', r"delim => '\t'", [{"a": 1, "b": 'x"y'}]),
-        (b"a,b\n,\n", "keep_empty_rows => true", [{"a": None, "b": None}]),
+        (b"id,b\n,\n", "keep_empty_rows => true", [{"id": None, "b": None}]),
         (b"a\n1\nx\n", "columns => {'a': 'INT'}, ignore_errors => true", [{"a": 1}]),
         (
             b"a;b\n1,50;13.1.2024",
@@ -163,7 +176,7 @@ def test_a_value_after_the_sample_is_never_changed(early: str, late: str, kept: 
             [{"a": 1.5, "b": dt.date(2024, 1, 13)}],
         ),
         (b"a\n20240113", "dateformat => '%Y%m%d', types => {'a': 'DATE'}", [{"a": dt.date(2024, 1, 13)}]),
-        (b"a\n2024 3h+02", "timestampformat => '%Y %Hh%z'", [{"a": dt.datetime(2024, 1, 1, 1, tzinfo=dt.UTC)}]),
+        (b"time\n2024 3h+02", "timestampformat => '%Y %Hh%z'", [{"time": dt.datetime(2024, 1, 1, 1, tzinfo=dt.UTC)}]),
     ],
 )
 def test_options_hold(data: bytes, options: str, rows: list[dict[str, object]]) -> None:
@@ -180,9 +193,7 @@ def test_options_hold(data: bytes, options: str, rows: list[dict[str, object]]) 
         (b"country,2011,2012,2013\nAruba,1.7,2000,\nChad,6.5,1990,\nPeru,2.5,,", True),
         (b"Births\n\ncountry,1990,2005,2010\nAruba,1.7,2,3", True),
         (b"country,2021,2022,2023", True),
-        (b"dose,0.5,1.0\n1,4,5", True),
         (b",0,1\n0,4,5", True),
-        (b"0,1\n1,5", False),
         (b"1,+1.5\n2,-0.25", False),
         (b"Ann,1950,2010\nBob,1890,1960", False),
         (b"Ann,2023,2024\nBob,2019,2022", False),
@@ -193,25 +204,51 @@ def test_a_first_line_with_numbers_is_judged_by_the_rows_below(data: bytes, head
     head = detect_layout(data, "b/t.csv", {})
     assert head is not None
     assert bool(head.layout.header) is header
-    assert f"header => {str(not header).lower()}" in head.notice
+    assert head.doubt is None
+    assert bool(head.notice) is not header
+
+
+@pytest.mark.parametrize(
+    ("data", "query", "rows"),
+    [
+        (b"Name,Town\nAnn,Bonn", "FROM @", [("Ann", "Bonn")]),
+        (b"Kunde;Ort\nK-1;Bonn\nK-2;Lyon", "SELECT count(*) FROM @", [(2,)]),
+        (b"fruit,colour\nfig,red", "SELECT colour FROM @", [("red",)]),
+        (b"fruit,colour\nfig,red", "FROM @ ORDER BY fruit", [("fig", "red")]),
+        (b"a;b\n1,250;2,5", "FROM @", [(1.25, 2.5)]),
+        (b'a,b\n"1,250",2.5', "FROM @", [(1250, 2.5)]),
+        (b"a;b\n1,250;50.7351", "FROM @", [("1,250", 50.7351)]),
+        (b"a\n1.10\n1.90", "SELECT max(a) FROM @", [(1.9,)]),
+        (b"a\n1.5\n1.10\n1.05", "SELECT max(a) FROM @", [(1.5,)]),
+        (b"a,b\n1.1,x\n1.10,y", "SELECT max(b) FROM @", [("y",)]),
+    ],
+)
+def test_a_file_needs_no_option_when_only_one_reading_fits(data: bytes, query: str, rows: list[object]) -> None:
+    assert InProcess({"b/t.csv": data}).run(query.replace("@", "read('b/*')")) == rows
+
+
+def test_one_file_confirms_the_header_of_another() -> None:
+    assert InProcess({"b/1.csv": b"a,b\nx,\n", "b/2.csv": b"a,b\ny,1\n"}).run("SELECT count(*) FROM read('b/*')") == [
+        (2,)
+    ]
 
 
 @pytest.mark.parametrize(
     ("data", "last", "notice"),
     [
         (b"a,b\nx,+1.5\ny,-0.25", ("y", "-0.25"), ""),
-        (b"a,b\nx,B12\ny,101", ("y", "101"), "skip => 1"),
-        (b"a,b,c\nx,2023,2024\ny,4,5", ("y", 4, 5), "second header"),
-        (b"a,b\nOise,828838\nSomme,566252", ("Somme", 566252), "keep_totals"),
+        (b"a,b\nx,B12\ny,101", ("y", "101"), ""),
+        (b"a,b\nOise,828838\nSomme,566252", ("Somme", 566252), ""),
         (b'a,b\n1.125,"1,2"\n2.375,"3,4"', (2.375, "3,4"), "decimal_separator"),
-        (b"a\n1/15/24\n12/31/69", (dt.date(1969, 12, 31),), "1969 to 2068"),
         (b"a\n22.04.01", ("22.04.01",), "dateformat"),
         (b"a\n1/1/2023\n1/1/2024", (dt.date(2024, 1, 1),), ""),
         (b"a,b\n1,2\n,\n", (1, 2), "keep_empty_rows"),
         pytest.param(b"a,b,,\n" + b"1,2,,\n" * 300 + b"1,2,3,\n", (1, 2, 3), "", id="late unnamed column"),
     ],
 )
-def test_a_clean_file_is_read_and_a_guess_gets_a_notice(data: bytes, last: tuple[object, ...], notice: str) -> None:
+def test_a_clean_file_is_read_and_what_may_surprise_gets_a_notice(
+    data: bytes, last: tuple[object, ...], notice: str
+) -> None:
     files = InProcess({"b/t.csv": data})
     assert files.run("FROM read('b/*')")[-1] == last
     assert [notice in text for text in files.notices] == [True] * bool(notice)
@@ -278,7 +315,7 @@ def test_a_long_line_is_refused_until_the_limit_is_raised(length: int) -> None:
         files.run("SELECT count(a) FROM read('b/*')")
     assert "max_line_size" in caught.value.hint
     assert files.run("SELECT length(a) FROM read('b/*', max_line_size => 21000000)") == [(length,), (1,)]
-    assert files.run("FROM read('b/*', ignore_errors => true)") == [("y",)]
+    assert files.run("SELECT a FROM read('b/*', ignore_errors => true)") == [("y",)]
 
 
 @pytest.mark.parametrize("long", [b"x" * 99, b'"a""\n,",' * 20, b'5" b, "' + b'\r\n""' * 30 + b'"'])

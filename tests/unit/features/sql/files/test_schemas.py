@@ -234,3 +234,17 @@ def test_parquet_is_read_when_the_entry_of_arrow_is_damaged() -> None:
     data = parquet(pa.table({"a": [1]})).replace(b"/////", b"AAAA/")
     assert b"AAAA/" in data
     assert InProcess({"b/0.parquet": data, "b/1.parquet": data}).run("SELECT sum(a) FROM read('b/*')") == [(2,)]
+
+
+@pytest.mark.parametrize("form", ["csv", "json", "parquet"])
+def test_a_folder_hides_a_column_only_if_both_agree(form: str) -> None:
+    files = {f"b/batch={batch}/t.{form}": file_of(form, batch=batch, size=5) for batch in (1, 2)}
+    query = "SELECT max(batch) FROM read('b/*'@)"
+    assert InProcess(files).run(query.replace("@", "")) == [(2,)]
+    differing = InProcess(files | {f"b/batch=3/t.{form}": file_of(form, batch=17, size=5)})
+    with pytest.raises(DwError, match="column 'batch' of b/batch=3") as caught:
+        differing.run(query.replace("@", ""))
+    for option, answer in (("hive_partitioning => false", 17), ("hive_partitioning => true", 3)):
+        assert option in caught.value.hint
+        assert differing.run(query.replace("@", f", {option}")) == [(answer,)]
+    assert differing.run("SELECT sum(size) FROM read('b/*')") == [(15,)]
