@@ -82,7 +82,7 @@ async def open_at(folder: Path) -> Repository:
     if (folder / "vault").exists():
         return await open_repository(target, IDENTITY, scratch=scratch)
     recipients = [IDENTITY.recipient]
-    return await create_repository(target, cluster=CLUSTER, recipients=recipients, scratch=scratch, format_number=2)
+    return await create_repository(target, cluster=CLUSTER, recipients=recipients, scratch=scratch)
 
 
 async def back_up(folder: Path, numbers: Iterable[int], size: int, day: int, *, with_blocks: bool) -> None:

@@ -48,12 +48,11 @@ async def read_backup(root, manifest):
     return {one.name: (one, [await view.read_block(block) for block in one.blocks]) for one in versions}
 
 
-async def continue_backups(root, previous, changes, *, newest_format, days=1):
+async def continue_backups(root, previous, changes, *, days=1):
     async def spend(_size):
         pass
 
     repository = await reopen(root, f"writer-{previous.number}")
-    repository.newest_format = newest_format
     writer = await open_writer(repository, repository.config.owner)
     draft, cut = writer.draft(previous.tree), stamp_from_unix_ms(stamp_ms(previous.cut) + days * DAY_MS)
     await put_blobs(writer, [one.after for one in changes if one.after])
@@ -83,7 +82,7 @@ async def test_repository_of_a_release_is_read_continued_and_pruned(release, tmp
     before, packs = await read_backup(tmp_path, kept), set(tmp_path.glob(f"{REPOSITORY}/packs/*"))
     assert any(blocks for _, blocks in before.values())
 
-    second = await continue_backups(tmp_path, kept, [change(0, one) for one in ADDED], newest_format=2)
+    second = await continue_backups(tmp_path, kept, [change(0, one) for one in ADDED])
     assert sum(file.stat().st_size for file in set(tmp_path.glob(f"{REPOSITORY}/packs/*")) - packs) < 2_000
     assert await read_backup(tmp_path, kept) == before
     await prune_all_but(tmp_path, second)
@@ -92,7 +91,7 @@ async def test_repository_of_a_release_is_read_continued_and_pruned(release, tmp
     assert after == before
 
     removals = [change(0, one, removed=True) for one in ADDED]
-    third = await continue_backups(tmp_path, second, removals, newest_format=2, days=31)
+    third = await continue_backups(tmp_path, second, removals, days=31)
     await prune_all_but(tmp_path, third)
     assert (third.content_root, await read_backup(tmp_path, third)) == (kept.content_root, before)
     assert {file.suffix for file in tmp_path.glob(f"{REPOSITORY}/pages/*")} == {".run"}

@@ -58,7 +58,7 @@ async def test_each_record_is_one_whole_message(tls: tuple[Path, Path], tmp_path
     await until(port.read_text)
     endpoint = f"tls://127.0.0.1:{int(port.read_text())}"
     sink = Sink(name="soc", kind=kind, endpoint=endpoint, networks=("127.0.0.1",), authority=tls[0].read_bytes())
-    sink = with_message_size(sink, None, is_given=False, active_version=19)
+    sink = with_message_size(sink, None, is_given=False)
     assert (await deliver(sink, "", trail.records[:1], "stranger")).failure
     assert await deliver(sink, tls[0].read_text() + tls[1].read_text(), trail.records, "prod") == Receipt(taken=200)
     await until(lambda: log.read_bytes().count(b"\n") >= 200)

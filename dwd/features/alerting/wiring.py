@@ -23,7 +23,6 @@ from dwd.features.alerting.signals.losses import LossWatch
 from dwd.features.alerting.signals.watch import StateWatch
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.wiring import cluster_history
-from dwd.meta.core.control.records.table import TOGETHER_VERSION
 from dwd.meta.core.control.state import Part
 from dwd.raft.rpc.clocks import GrpcClocks
 from dwd.runtime.config.sections import Raft
@@ -66,7 +65,7 @@ def alert_service(context: FeatureContext) -> AlertService:
         )
 
     def leads() -> bool:
-        return meta.leads(CONTROL_GROUP) and meta.version(CONTROL_GROUP) >= TOGETHER_VERSION
+        return meta.leads(CONTROL_GROUP)
 
     raft, clocks = context.get(Raft), GrpcClocks(context.channels, clock)
     election_seconds = raft.election_ticks * raft.tick_ms / 1000

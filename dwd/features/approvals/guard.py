@@ -17,7 +17,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.base import errors
-from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, VersionRefused
+from dwd.base.errors import DwError, InvalidArgument, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
@@ -33,8 +33,7 @@ from dwd.features.approvals.store import LOCAL, RECORDS_MAX, OperationStore, fit
 from dwd.features.context import FeatureContext
 from dwd.net.middleware.guard import APPROVAL_REQUIRED, Change
 from dwd.net.middleware.request import Request
-from dwd.regions.approval_delay import APPROVALS_VERSION, DELAY, read_delay_seconds
-from dwd.regions.failover.lag_limit import list_older_regions
+from dwd.regions.approval_delay import DELAY, read_delay_seconds
 
 OPEN_MAX = RECORDS_MAX * 3 // 4
 OPEN_PER_CALLER_MAX = 50
@@ -202,23 +201,11 @@ class ApprovalGuard:
         )
 
     async def _prepare_delay(self, proposal: Proposal) -> int | None:
-        """Returns the delay that the proposal sets, if any. Raises unless every node and region would enforce it."""
+        """Returns the delay that the proposal sets, if any. Raises InvalidArgument on a witness."""
         before, after = (DELAY.effective_value(stored) or 0 for stored in (proposal.before, proposal.after))
         if after > before:
-            await self._require_support()
+            if (federation := self._view.federation()) and federation.own.witness:
+                hint = "set it in a data region"
+                raise InvalidArgument("approval.witness", "a witness cannot set a delay", hint=hint)
             await self._store.prepare_activation()
         return None if after == before else after
-
-    async def _require_support(self) -> None:
-        context, federation = self._context, self._view.federation()
-        if federation is None:
-            return
-        if federation.own.witness:
-            raise InvalidArgument("approval.witness", "a witness cannot set a delay", hint="set it in a data region")
-        links, deadline = context.regions.links, context.deadline()
-        if older := await list_older_regions(context.meta, links, federation, APPROVALS_VERSION, deadline=deadline):
-            raise VersionRefused(
-                "approval.unsupported",
-                f"{DELAY.name} needs release 1.4 in every region, but it is not finalized in {', '.join(older)}",
-                hint="upgrade there, and run `dwctl upgrade finalize`",
-            )

@@ -15,7 +15,6 @@ from dwd.api.admin.kinds.fields import (
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal_secret
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP
 from dwd.features.audit.api.siem import check_client_certificate
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Sink, SinkKind, validate_sink, vendor_port
 from dwd.features.audit.siem.delivery import with_message_size
@@ -62,8 +61,8 @@ class SinkHandler(Handler[SinkEntry]):
             raise InvalidField("", error.message, hint=fields if "--" in error.hint else error.hint) from None
         if current and secret and not wanted.secret and (sink.kind, sink.endpoint) != (current.kind, current.endpoint):
             raise InvalidField("endpoint", "a stored secret is not sent to another server", hint="add `secret`")
-        is_given, version = wanted.message_bytes_max is not None, self.context.meta.version(CONTROL_GROUP)
-        return _sink_to_entry(with_message_size(sink, None, is_given=is_given, active_version=version), secret)
+        is_given = wanted.message_bytes_max is not None
+        return _sink_to_entry(with_message_size(sink, None, is_given=is_given), secret)
 
     async def plan_put(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> list[Call]:
         reserve_name(self._names, name, SINKS_MAX, "sinks")

@@ -5,25 +5,10 @@ Each declaration says how backups treat the records, and whether a configuration
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.declaration import Kind, RollbackCheck, StoredState
-from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
-from dwd.features.audit.retention.archive import VAULT_KIND, ArchiveState
-from dwd.meta.core.audit.commands import RENEWAL_VERSION
+from dwd.api.admin.kinds.declaration import Kind
 from dwd.meta.core.control.backup_rules import DERIVED, LeftOut, Resumed, Saved
-from dwd.meta.records import Records
 
 _OWN_LOG = LeftOut("A new cluster starts its own audit log, with its own key.")
-
-
-async def _list_downgrade_blockers(state: StoredState) -> list[str]:
-    keys = Records(KEY_KIND, BootstrapState, meta=state.meta, clock=state.clock).each()
-    archives = Records(VAULT_KIND, ArchiveState, meta=state.meta, clock=state.clock).each()
-    rotated = ["the audit log has a rotated key" async for key in keys if key.value.former]
-    return rotated + [
-        "the audit log archive has a new directory after a recovery or restart"
-        async for archive in archives
-        if archive.value.branches
-    ]
 
 
 KINDS = (
@@ -48,14 +33,5 @@ KINDS = (
             "audit.shortage": DERIVED,
             **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _OWN_LOG),
         },
-        rollback_checks=(
-            RollbackCheck(
-                version=RENEWAL_VERSION,
-                when="a rotated key or a restart",
-                find=_list_downgrade_blockers,
-                message="{}, which earlier releases cannot read",
-                hint="stay on this release, or restore a backup from before the upgrade into a new cluster",
-            ),
-        ),
     ),
 )

@@ -5,21 +5,9 @@ Each declaration also says whether a backup saves those records.
 
 from __future__ import annotations
 
-import json
-
-from dwd.api.admin.kinds.declaration import Kind, RollbackCheck, StoredState
-from dwd.base import gates
+from dwd.api.admin.kinds.declaration import Kind
 from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Resumed, Saved
-
-_CURSORS = "backup.track/"
-
-
-async def _list_policies_with_control_changes(state: StoredState) -> list[str]:
-    view = state.meta.view
-    cursors = filter(None, map(view.find_record, view.list_record_paths(_CURSORS)))
-    return [row.path.removeprefix(_CURSORS) for row in cursors if json.loads(row.body).get("has_control_changes")]
-
 
 KINDS = (
     Kind(
@@ -35,18 +23,6 @@ KINDS = (
         records={"backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER)},
         handler="dwd.features.backup.kind_handlers:BackupPolicyHandler",
         after=("backup_repositories", "buckets", "canaries"),
-        rollback_checks=(
-            RollbackCheck(
-                version=gates.CONTROL_CHANGES,
-                when="a continuous backup of many users or buckets",
-                find=_list_policies_with_control_changes,
-                message=(
-                    "earlier releases restore the backups of {}, but not every time between them that is already "
-                    "archived, and report files of that archive as missing"
-                ),
-                only_warns=True,
-            ),
-        ),
     ),
     Kind(
         name="schedules",

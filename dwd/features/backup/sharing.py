@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import NodeId
 from dwd.base.units import MIB
 from dwd.features.backup.context import DrContext
 from dwd.meta.core.control.rows import Liveness
@@ -14,8 +13,6 @@ NODE_BYTES_PER_SECOND_MIN = 1 * MIB
 
 def list_other_nodes(dr: DrContext) -> list[NodeId]:
     """Returns the other nodes that may take part."""
-    if dr.meta.version(CONTROL_GROUP) < gates.BACKUP_CHECKPOINTS:
-        return []
     return [row.node for row in dr.meta.view.topology().nodes if row.node != dr.node and row.liveness is Liveness.UP]
 
 

@@ -5,18 +5,14 @@ Each declaration also says whether a backup saves those records.
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.declaration import Kind, Replication, RollbackCheck, StoredState
-from dwd.features.compliance.usage import TOTP_RECORDS, TOTP_VERSION
+from dwd.api.admin.kinds.declaration import Kind, Replication
+from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Saved
 
 _EVIDENCE = LeftOut(
     "It is evidence about the lost cluster, and goes into evidence packages.",
     "incidents, access reviews and disposal certificates are not restored: keep the old evidence packages",
 )
-
-
-async def _list_enrolled(state: StoredState) -> list[str]:
-    return [row.path.partition("/")[2] for row in state.meta.view.records(f"{TOTP_RECORDS}/")]
 
 
 KINDS = (
@@ -48,15 +44,6 @@ KINDS = (
             TOTP_RECORDS: Saved("second factor", progress=("used_step", "failures", "tried_ms"), in_drills=False),
             "compliance.totp_pending": TEMPORARY,
         },
-        rollback_checks=(
-            RollbackCheck(
-                version=TOTP_VERSION,
-                when="an enrollment",
-                find=_list_enrolled,
-                message="earlier releases would let {} sign in without a code",
-                hint="run `dwctl compliance totp remove`",
-            ),
-        ),
     ),
     Kind(
         name="emergency_access",

@@ -6,14 +6,12 @@ from typing import TYPE_CHECKING
 
 from dwd.api.config import S3, SignatureV2
 from dwd.api.plugins.feature import has_records
-from dwd.base import gates
 from dwd.features.compliance.classification.crypto import KeyAges
 from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 
 if TYPE_CHECKING:
     from dwd.features.context import FeatureContext
 
-TOTP_VERSION = gates.TOTP
 TOTP_RECORDS = "compliance.totp"
 _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.emergency", "compliance.sheet")
 

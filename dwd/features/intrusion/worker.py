@@ -17,9 +17,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Protocol
 
-from dwd.base import gates
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
+from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.features.intrusion.core.activity import SECRET_BYTES, Report
 from dwd.features.intrusion.core.analyzer import Analyzer
@@ -34,7 +33,6 @@ from dwd.features.intrusion.lockout_filter import LockoutFilter
 from dwd.features.intrusion.middleware import GUESSES, IntrusionMiddleware
 from dwd.features.intrusion.store import IntrusionStore
 from dwd.meta.client import MetaClient
-from dwd.meta.core.audit.commands import VERSION
 from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.runtime import changes
@@ -46,8 +44,6 @@ REPORTS_PER_SECOND = 20
 """The cluster-wide rate limit for non-urgent reports. Nodes of a larger cluster report less often."""
 INBOX_ROWS_MAX = 5_000
 FAILING_SHOWN = 10
-SHORT_LOCKOUT_VERSION = gates.SHORT_LOCKOUTS
-"""Earlier nodes do not renew lockouts, so each short one would end with seconds of unlimited guessing there."""
 
 _MISSED = counter(
     "dwd.security.missed",
@@ -104,12 +100,9 @@ class IntrusionWorker:
         with suppress(Unavailable):
             now_ms, topology = self._clock.unix_ms(), self._meta.view.topology()
             self.policy = policy_of(topology, (row.name for row in topology.settings))
-            if self._meta.version(CONTROL_GROUP) < SHORT_LOCKOUT_VERSION:
-                self.policy = replace(self.policy, has_short_lockouts=False)
             rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.list_active(now_ms)]
             self._filter.update(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
-            # Below that version some node has no monitor, and a lockout would not hold there.
-            self.intrusion.watching = self.policy.watching and self._meta.version(CONTROL_GROUP) >= VERSION
+            self.intrusion.watching = self.policy.watching
 
     @property
     def quiet_seconds(self) -> float:
@@ -186,7 +179,7 @@ class IntrusionWorker:
                 await self._leaders.tell(leader, report)
         except (Unavailable, Busy):
             self._unsent = report
-        except (OutcomeUnknown, VersionRefused):
+        except OutcomeUnknown:
             return
 
     async def _analyze_inbox(self) -> None:

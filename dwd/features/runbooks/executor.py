@@ -23,9 +23,8 @@ from typing import TypeVar
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
-from dwd.base.ids import CONTROL_GROUP, JobId, job_name, stamp_ms
+from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.job_arguments import normalize_arguments
 from dwd.features.runbooks.calls import Webhooks, call, format_step_error, webhook_of
 from dwd.features.runbooks.context import RunbookContext
@@ -43,11 +42,6 @@ from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
-VERSION = gates.RUNBOOK_FENCING
-"""The lowest cluster-wide protocol version at which a runner's calls carry a fencing token.
-
-Below this version, calls from the previous runner may have none.
-"""
 FENCE_SECONDS = 10.0
 """The longest wait for the shards to accept the new lease.
 
@@ -398,4 +392,4 @@ def is_fenced(context: RunbookContext, method: str) -> bool:
     If so, a late call from an earlier job runner is rejected.
     """
     voted = method.startswith(_VOTED_ON) and context.meta.view.federation() is not None
-    return context.meta.version(CONTROL_GROUP) >= VERSION and not voted and not method.startswith(_OUTSIDE_METADATA)
+    return not voted and not method.startswith(_OUTSIDE_METADATA)

@@ -10,7 +10,6 @@ KINDS = (
         name="runbooks",
         title="Runbooks",
         records={"runbook.source": Saved("runbook")},
-        note="Releases before 1.3 ignore them.",
         handler="dwd.features.runbooks.kind_handlers:RunbookHandler",
     ),
     Kind(

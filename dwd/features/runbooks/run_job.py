@@ -23,7 +23,7 @@ from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.replies import describe_next_action
 from dwd.features.runbooks.executor import StepExecutor
 from dwd.features.runbooks.journal import Journal, Run, run_record_name
-from dwd.features.runbooks.library import load, require_compatible_syntax
+from dwd.features.runbooks.library import load
 from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.control.job_rows import JobRow
@@ -64,8 +64,7 @@ class RunbookKind:
             await self._read_run_request(arguments)
         else:
             source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
-            bind_parameters(runbook := await load(self._context, source), _extract_parameters(arguments), {})
-            require_compatible_syntax(self._context, runbook, arguments)
+            bind_parameters(await load(self._context, source), _extract_parameters(arguments), {})
         line = (
             f"run {arguments['runbook']} with the permissions of whoever starts it; see `dwctl runbook status` "
             "for the steps"

@@ -4,18 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB
 from dwd.features.runbooks.context import RunbookContext
 from dwd.features.runbooks.library import get_built_in_source, load, shipped
-from dwd.meta.core.command_versions import version_needed_error
 
 KIND = "runbook.source"
-VERSION = gates.STORED_RUNBOOKS
 RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
 """The limits on the number and total size of stored runbooks.
 
@@ -44,9 +40,7 @@ class RunbookStore:
         return record.value.source if record else get_built_in_source(name)
 
     async def check(self, name: str, source: str, stored: Mapping[str, str]) -> None:
-        """Raises InvalidArgument or Conflict unless the runbook can be added to the `stored` runbooks."""
-        if self._context.meta.version(CONTROL_GROUP) < VERSION:
-            raise version_needed_error("storing a runbook", VERSION)
+        """Raises InvalidArgument unless the runbook can be added to the `stored` runbooks."""
         if name in shipped() or name == "runs":  # the console has /ui/runbooks/runs
             raise InvalidArgument("runbook.invalid", f"the name {name} is reserved", hint="choose another name")
         if (own_name := (await load(self._context, source)).name) != name:

@@ -8,7 +8,6 @@ from dataclasses import field
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -22,7 +21,6 @@ from dwd.runtime.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.worker import Progress
 
 KIND = "runbook.check"
-VERSION = gates.RUNBOOK_CHECKS
 EVERY_MS, BROKEN_EVERY_MS = 3_600_000, 300_000
 """The time between two checks of a runbook. It is long because planning a restore sends requests to the repository."""
 
@@ -66,7 +64,7 @@ class RunbookWatch:
     async def work(self) -> Progress:
         """Checks the runbook that has waited longest, if it is due, and forgets the checks of removed runbooks."""
         context, meta = self._context, self._context.meta
-        if not meta.leads(CONTROL_GROUP) or meta.version(CONTROL_GROUP) < VERSION:
+        if not meta.leads(CONTROL_GROUP):
             self._broken = {}
             return Progress.IDLE
         sources, current = RunbookStore(context).read_local_sources(), read_checks(context)

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import NodeId
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import Objective, Unit
@@ -24,7 +24,6 @@ from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.spool import Spool
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.lookup import node_name
-from dwd.meta.core.control.slo_counters.table import VERSION
 from dwd.runtime import changes
 from dwd.runtime.worker import Progress
 
@@ -177,7 +176,7 @@ class Sender:
         """Sends the oldest spooled batch. Drops it if the control group rejects it as invalid."""
         if not self._spool:
             return Progress.IDLE
-        if not self._led() or self._meta.version(CONTROL_GROUP) < VERSION:
+        if not self._led():
             return Progress.THROTTLED  # failing would back off, and keep the counts from the new leader for a minute
         batch, dropped = self._spool.oldest(), ""
         try:

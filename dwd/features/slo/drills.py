@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Protocol
 
 from dwd.base.clock import Clock
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Unit
 from dwd.features.slo.catalogue import Catalogue
@@ -20,7 +19,6 @@ from dwd.features.slo.core.burns import FAST, describe_breach
 from dwd.features.slo.reader import SloReader
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.slo_counters.commands import MINUTE, AddTallies, Dimension, TallyCause, TallyCell, TallySum
-from dwd.meta.core.control.slo_counters.table import VERSION
 
 
 class Figure(Protocol):
@@ -36,8 +34,6 @@ async def count_drill(
     meta: MetaClient, clock: Clock, *, job: str, scenario: str, figures: Mapping[Indicator, Figure]
 ) -> None:
     """Counts a drill's RTO and RPO against the objectives. It is idempotent, and raises the errors of a proposal."""
-    if meta.version(CONTROL_GROUP) < VERSION:
-        return
     start, cells = clock.unix_ms() // 1000 // MINUTE * MINUTE, []
     for objective in Catalogue(meta, clock).read_local():
         if (figure := figures.get(objective.indicator)) is not None:

@@ -24,7 +24,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords
 from dwd.meta.core.control.slo_counters.commands import QUARTER
-from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX, VERSION
+from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX
 from dwd.meta.records import Records, iter_record_rows
 from dwd.runtime import lazy
 from dwd.runtime.worker import Progress
@@ -109,7 +109,7 @@ class ReportWorker:
 
     async def work(self) -> Progress:
         """Finalizes the reports of the last two completed months, if this node leads the control group."""
-        if self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION:
+        if self._meta.leads(CONTROL_GROUP):
             running = month_at(self._reader.now - GRACE_SECONDS, self._reader.zone)
             for back in (2, 1):  # the cluster may have been off for a month
                 await self._finalize_month(add_months(running, -back), amending=back == 1)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP
-from dwd.features.slo.core.outages import VERSION, OutageLog, extend_log, remove_served_time
+from dwd.features.slo.core.outages import OutageLog, extend_log, remove_served_time
 from dwd.features.slo.core.periods import month_at
 from dwd.features.slo.core.slo_settings import TIME_ZONE
 from dwd.features.slo.core.spans import count_seconds
@@ -60,8 +59,6 @@ class OutageRecorder:
 
     def _update_log(self, log: OutageLog | None, uptime: Uptime) -> OutageLog | None:
         is_leader, now = self._meta.leads(CONTROL_GROUP), uptime.last.unix_seconds
-        if self._meta.version(CONTROL_GROUP) < VERSION:
-            return replace(log, is_paused=True) if log and is_leader else log
         if log is None:
             return OutageLog(since=now, until=now) if is_leader and uptime.is_serving else None
         log = remove_served_time(log, uptime.served)

@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, Stamp, hex_id, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import Stamp, hex_id, stamp_from_unix_ms, stamp_ms
 from dwd.base.instants import parse_time
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import counted, format_bytes, format_instant
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.shard.trash.commands import ListTrash, TrashCursor, TrashId, TrashPage
 from dwd.meta.jobs.kinds import RunningJob
@@ -78,11 +76,9 @@ class Selection:
     async def find_buckets(self) -> dict[Stamp, DeletedBucket | None]:
         """Returns the selected buckets by creation time: the existing one as None, then the last deleted, and so on.
 
-        Raises NotFound if there is none, and Conflict before the upgrade is finalized.
+        Raises NotFound if there is none.
         """
         await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
-        if self._meta.version(CONTROL_GROUP) < gates.TRASH:
-            raise version_needed_error("the trash", gates.TRASH)
         row, buckets = self._meta.view.bucket(self.bucket), dict[Stamp, DeletedBucket | None]()
         if row is not None and row.state is BucketState.ACTIVE:
             buckets[row.created] = None

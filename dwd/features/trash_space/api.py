@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dwd.base import gates
+from dwd.base.ids import CONTROL_GROUP
 from dwd.features.context import FeatureContext
 from dwd.features.trash_space.survey import compute_reach_seconds, get_survey
 from dwd.meta.trash.settings import trash_seconds
@@ -12,6 +14,8 @@ REMOTE_SECONDS = 5.0
 
 async def add_trash(context: FeatureContext, reply: pb.ClusterStatusReply) -> None:
     """Adds the period, and the contents if every shard can be read."""
+    if context.meta.version(CONTROL_GROUP) < gates.TRASH:  # an old store reports its status while it upgrades itself
+        return
     reply.trash.period_seconds = trash_seconds(context.meta.view.topology())
     survey = get_survey(context)
     if reply.unknown_shards or await survey.refresh(remote_seconds=REMOTE_SECONDS):

@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
-from dwd.base import gates
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.keys import Scope
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check
@@ -19,9 +17,7 @@ SOURCE = "trash_off"
 
 
 async def _is_trash_off(context: FeatureContext) -> bool:
-    """Returns whether the store has no trash, although its active version allows one."""
-    is_available = context.meta.version(CONTROL_GROUP) >= gates.TRASH
-    return is_available and TRASH_PERIOD.resolve(context.meta.view.topology(), Scope()).value == OFF
+    return TRASH_PERIOD.resolve(context.meta.view.topology(), Scope()).value == OFF
 
 
 @check(

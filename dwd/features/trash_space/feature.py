@@ -3,35 +3,22 @@
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_STATUS
 from dwd.api.plugins.feature import Feature, WorkerSpec
-from dwd.base import gates
-from dwd.base.ids import CONTROL_GROUP
 from dwd.features.alerting.points import ALERT_RULES
-from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
 from dwd.runtime.pacing import PACE_FULL
-
-
-def _is_available(context: FeatureContext) -> bool:
-    return context.meta.version(CONTROL_GROUP) >= gates.TRASH
-
 
 FEATURE = Feature(
     name="trash_space",
     needs=("alerting",),
     workers=(
-        WorkerSpec(
-            "trash.space",
-            "dwd.features.trash_space.space_worker:build_workers",
-            when=_is_available,
-            pace=PACE_FULL,
-        ),
-        WorkerSpec("trash.emptied", "dwd.features.trash_space.emptied_worker:build_workers", when=_is_available),
+        WorkerSpec("trash.space", "dwd.features.trash_space.space_worker:build_workers", pace=PACE_FULL),
+        WorkerSpec("trash.emptied", "dwd.features.trash_space.emptied_worker:build_workers"),
     ),
     admin_only=("trash.emptied",),
     extensions=(
         KINDS.add("dwd.features.trash_space.kinds:KINDS"),
         ALERT_RULES.add("dwd.features.trash_space.alerts:SECTIONS"),
-        CLUSTER_STATUS.add("dwd.features.trash_space.api:add_trash", when=_is_available),
+        CLUSTER_STATUS.add("dwd.features.trash_space.api:add_trash"),
         DOCTOR_CHECKS.add("dwd.features.trash_space.doctor:CHECKS"),
         MACHINE_FACTS.add("dwd.features.trash_space.doctor:count_trash_as_free"),
     ),

@@ -6,13 +6,12 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
-from dwd.base import gates
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_ms
+from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
-from dwd.features.undo.decisions import NO_END, Selection
+from dwd.features.undo.decisions import Selection
 from dwd.features.undo.spec import KIND, UndoSpec
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
@@ -54,10 +53,6 @@ class Reach(NamedTuple):
     """The time of the last removal that is known to be missing, or 0."""
 
 
-def supports_trash(dr: DrContext) -> bool:
-    return dr.meta.version(CONTROL_GROUP) >= gates.TRASH
-
-
 def choose_keeping(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Keeping:
     stored = dr.meta.view.topology()
     if bucket.versioning is not Versioning.OFF:
@@ -66,7 +61,7 @@ def choose_keeping(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Keeping:
         return Keeping.TRASH
     if spec.overwrite or dr.meta.view.get_strong_config(bucket.name):
         return Keeping.NOWHERE if spec.overwrite else Keeping.UNDECIDED
-    if not supports_trash(dr) or enabled_frameworks(stored, bucket.name):
+    if enabled_frameworks(stored, bucket.name):
         return Keeping.SUSPENDED_VERSIONS
     if stored.setting(TRASH_PERIOD.key(bucket=bucket.name)):  # it was turned off for this very bucket
         return Keeping.NOWHERE
@@ -82,8 +77,6 @@ async def read_reach(dr: DrContext, bucket: BucketRow) -> Reach:
         last_loss = Stamp(start if start > began else 0)
         return Reach(Stamp(start) if bucket.created < began else last_loss, last_loss)
 
-    if not supports_trash(dr):
-        return Reach(NO_END, Stamp(0))
     shards = await dr.meta.retry_on_wrong_shard(
         lambda: map_concurrent(dr.meta.holders(bucket.name), read), deadline=dr.deadline()
     )
@@ -137,8 +130,6 @@ async def explain_unverifiable(dr: DrContext, selection: Selection, bucket: Buck
         return f"versions in this bucket were destroyed for good, the last at {format_instant(stamp_ms(last_loss))}"
     if bucket.versioning is Versioning.ENABLED:
         return ""
-    if not supports_trash(dr):
-        return "without versioning or a continuous backup, deletions cannot be found until the upgrade is finalized"
     is_too_old = stamp_ms(max(since, bucket.created)) < dr.clock.unix_ms() - TOMBSTONE_MS
     return "deletions from more than a day ago cannot be found" if is_too_old else ""
 

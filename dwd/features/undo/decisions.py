@@ -83,7 +83,7 @@ class Selection:
     is_strong: bool = False
     """Whether the bucket is `strong`. Its objects are uploaded again, which is impossible without a customer's key."""
     created: Stamp = _NEVER
-    """The bucket's creation time, which names its trash. It is 0 if the cluster is too old for a trash."""
+    """The bucket's creation time, which names its trash."""
     recorded_after: Stamp = NO_END
     """The time after which the trash or a continuous backup has every destroyed version."""
     is_versioned: bool = True

@@ -246,7 +246,7 @@ class _Undo:
         """Makes the bucket keep the objects that are about to be replaced, and returns it. Raises SafetyRefused."""
         bucket = await self._listing.require_same_bucket(self._details.created)
         keeping = coverage.choose_keeping(self._dr, self._spec, bucket)
-        if keeping is Keeping.SUSPENDED_VERSIONS and (replaces or not coverage.supports_trash(self._dr)):
+        if replaces and keeping is Keeping.SUSPENDED_VERSIONS:
             await self._store_setting(VERSIONING, b"", SUSPENDED)
         elif replaces and keeping is Keeping.NEW_TRASH:
             period = TRASH_PERIOD.kind.store(TRASH_PERIOD.default)

@@ -10,7 +10,7 @@ from dwd.base import writers
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, stamp_ms
+from dwd.base.ids import JobId, Stamp, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
@@ -28,7 +28,6 @@ from dwd.features.undo.sample import Sample
 from dwd.features.undo.scan import Page, Scanner
 from dwd.features.undo.settings import SettingsReview, review_settings
 from dwd.features.undo.spec import UndoSpec
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.documents import OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.jobs.kinds import JobPlan
@@ -169,7 +168,7 @@ async def open_scanner(
     is_archived = archive and archive.is_complete
     selection = replace(
         selection,
-        created=bucket.created if coverage.supports_trash(dr) else Stamp(0),
+        created=bucket.created,
         recorded_after=Stamp(0) if is_archived else (await coverage.read_reach(dr, bucket)).start,
         is_versioned=bucket.versioning is not Versioning.OFF,
     )
@@ -242,8 +241,6 @@ async def _read_deleted_row(dr: DrContext, deleted: DeletedBucket) -> BucketRow:
 
 async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     await dr.meta.refresh_view(deadline=dr.deadline())
-    if dr.meta.version(CONTROL_GROUP) < writers.VERSION:
-        raise version_needed_error("an undo", writers.VERSION)
     try:
         bucket = await read_current_bucket(dr.objects, spec.bucket, deadline=dr.deadline())
     except NotFound as error:
@@ -254,7 +251,7 @@ async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     federation, replication = dr.meta.view.federation(), dr.meta.view.replication(spec.bucket)
     if federation and not replication.is_full_replica(federation.own):
         raise wrong_region_error(federation, replication, spec.bucket)
-    is_unversioned = bucket.versioning is Versioning.OFF and coverage.supports_trash(dr)
+    is_unversioned = bucket.versioning is Versioning.OFF
     if spec.overwrite and not (is_unversioned or dr.meta.view.get_strong_config(spec.bucket)):
         raise InvalidArgument("undo.arguments", f"an undo keeps versions in {spec.bucket}", hint="omit --overwrite")
     return bucket

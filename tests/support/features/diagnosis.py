@@ -261,7 +261,6 @@ FIRING = [
     ("bulk-fallback", "warning", "cannot be reached directly", without_bulk_socket("route")),
     ("bulk-fallback", "warning", "n2: no bulk socket for 3 streams to n1", without_bulk_socket("own-limit")),
     ("bulk-fallback", "warning", "its limit of 1,536", without_bulk_socket("peer-limit", bulk_sockets_max=1_536)),
-    ("bulk-fallback", "warning", "its release serves at most 1,024", without_bulk_socket("peer-limit")),
     ("bulk-fallback", "warning", "from n2: unheard-of", without_bulk_socket("unheard-of")),
     ("fast-path", "advice", "RWF_NOWAIT: unavailable on n2:/a, so reads", disk(fallbacks=("RWF_NOWAIT",))),
     ("fast-path", "advice", "ISA-L: unavailable on n2, so erasure", second("machines", fallbacks=("ISA-L",))),

@@ -32,8 +32,7 @@ def test_drop_asks_first(dwctl: Dwctl, node: Node) -> None:
     assert (dwctl(*TABLE, "drop", "sales", "--yes").code, node.changed) == (0, ["DropView"])
 
 
-def test_create_fails_when_an_older_node_drops_the_options(dwctl: Dwctl, node: Node) -> None:
+def test_create_sends_options_in_both_spellings(dwctl: Dwctl, node: Node) -> None:
     node.answers["CreateView"] = SALES
-    ran = dwctl(*TABLE, "create", "sales", SALES.pattern, "--option", "delim=>", "--option", "nullstr => 'a=b'")
+    dwctl(*TABLE, "create", "sales", SALES.pattern, "--option", "delim=>", "--option", "nullstr => 'a=b'")
     assert dict(node.asked[0][1].options) == {"delim": ">", "nullstr": "'a=b'"}
-    assert "without its options" in ran.err

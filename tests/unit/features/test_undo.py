@@ -760,18 +760,14 @@ async def test_undo_from_before_the_upload_says_why_nothing_returns(plain):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("has_framework", [False, True])
-async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain, tmp_path, monkeypatch, has_framework):
+async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain, tmp_path, monkeypatch):
     await turn_trash_off(plain)
     await write(plain, OWNER, a=b"good")
     await plain.add_repository(tmp_path / "vault")
     await plain.back_up()
     since = await now()
     await write(plain, THIEF, a=b"bad")
-    if has_framework:
-        monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
-    else:
-        monkeypatch.setattr("dwd.features.undo.coverage.supports_trash", lambda _: False)
+    monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
     assert "suspended" in (await undo(plain, since)).plan.lines[-1]
     assert len(await list_rows(plain)) == 2
     assert await read_all(plain) == {"a": b"good"}
@@ -828,12 +824,10 @@ async def test_check_beside_a_periodic_backup_passes_if_the_key_only_created(pla
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("store", ["not finalized", "finalized", "under a framework"])
+@pytest.mark.parametrize("store", ["plain", "under a framework"])
 async def test_steps_of_the_1_4_runbook_succeed_and_keep_what_they_replace(plain, tmp_path, monkeypatch, store):
     await turn_trash_off(plain)
-    if store == "not finalized":
-        monkeypatch.setattr("dwd.features.undo.coverage.supports_trash", lambda _: False)
-    elif store == "under a framework":
+    if store == "under a framework":
         monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
     await write(plain, OWNER, a=b"good", b=b"good")
     await back_up_continuously(plain, tmp_path / "vault")
@@ -842,7 +836,7 @@ async def test_steps_of_the_1_4_runbook_succeed_and_keep_what_they_replace(plain
     for check in ("false", "true", "false"):
         await undo(plain, since, access_key="leaked", unattributed="true", check=check)
     assert await read_all(plain) == {"a": b"good", "b": b"good"}
-    assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (store == "finalized")
+    assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (store == "plain")
     await undo(plain, since, user="dwd/undo", no_backup="true")
     assert await read_all(plain) == {"a": b"bad", "note": b"pay"}
 

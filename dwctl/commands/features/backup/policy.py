@@ -11,7 +11,7 @@ from dwctl.jobs import WaitFlag, follow_job, print_job_result, start_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_duration, format_instant
@@ -100,7 +100,6 @@ def set_(
     )
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
     policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
-    _require_interval_applied(settings, policy)
     sink.print_result(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
@@ -218,12 +217,6 @@ def _describe_hold_limit(settings: BackupSettings) -> str:
     if is_adaptive and settings.hold_bytes == HOLD_BYTES_AUTO:
         return "limited by the free space"
     return f"up to {format_bytes(settings.hold_bytes)} per shard"
-
-
-def _require_interval_applied(settings: BackupSettings, policy: BackupPolicyInfo) -> None:
-    if settings.HasField("archive_interval_seconds") and not policy.settings.HasField("archive_interval_seconds"):
-        message = "the policy was saved without --archive-interval, which this node's release does not support"
-        raise VersionRefused("backup.archive_interval", message, hint="upgrade the cluster, and repeat the command")
 
 
 def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:

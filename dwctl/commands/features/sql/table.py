@@ -10,7 +10,7 @@ import typer
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_views_pb2
@@ -46,9 +46,6 @@ def create(
             name=name, pattern=pattern, format=form, options=options, comment=comment, replace=replace
         )
         view = client.change(client.sql_views.CreateView, request)
-    if options and not view.options:
-        hint = "finish the upgrade to 1.2, then rerun the command with --replace"
-        raise Conflict("meta.version_needed", f"the node created the view {view.name} without its options", hint=hint)
     text = f'created view {view.name} of {view.pattern}\nnext: dwctl sql "select * from {view.name} limit 10"'
     sink.print_result(as_document(view), text)
 

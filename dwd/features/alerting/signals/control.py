@@ -7,10 +7,9 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from dwd.api.admin.operators import get_operator_expiry_alarm
-from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
+from dwd.base.ids import job_name, stamp_ms
 from dwd.features.alerting.signals import gauges
 from dwd.features.alerting.signals.gauges import Values
 from dwd.meta.client import MetaClient
@@ -24,7 +23,6 @@ from dwd.net.pki.renewal import WARN, Alarm
 from dwd.objects.transfer.core.progress import decode_status
 from dwd.objects.transfer.mirrors import Mirror
 
-STALLS_VERSION = gates.SAVED_STALLS
 SAVED_AFTER_MS = 60_000
 """How long a job must make no progress before the stall is saved. Shorter stalls are not worth a write."""
 _GRACE_STEP = 2
@@ -95,7 +93,7 @@ class Stalls:
     async def save(self, now_ms: int) -> None:
         """Stores the long stalls in the control group for the next leader. Raises whatever a proposal raises."""
         long_stalls = {key: since for key, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
-        if long_stalls != self._read_saved_stalls() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
+        if long_stalls != self._read_saved_stalls():
             await self._records.put("all", SavedStalls(since=long_stalls))
 
     def _make_progress_key(self, row: JobRow, stalled: Collection[str]) -> str:

@@ -17,7 +17,7 @@ from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.formats.audit.records import GENESIS, build_chained_record
-from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms
+from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.sinks import (
     OVER_SYSLOG,
@@ -64,8 +64,7 @@ class SiemServicer(siem_pb2_grpc.SiemServicer):
         if sink.kind in OVER_SYSLOG and request.secret:
             await check_client_certificate(request.secret)
         old = next((existing for existing in await self._store.all() if existing.name == sink.name), None)
-        version = self._context.meta.version(CONTROL_GROUP)
-        sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"), active_version=version)
+        sink = with_message_size(sink, old, is_given=request.HasField("message_bytes_max"))
         if port := vendor_port(requested):
             sink = await choose_port(sink, port, old)
         keeps_cursor = not request.from_start

@@ -31,8 +31,7 @@ from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.audit.recording.core.queries import FormerKey
 from dwd.meta.client import MetaClient
-from dwd.meta.core.audit.commands import FOUNDED_KIND, RENEWAL_VERSION, VERSION, AppendActs
-from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.audit.commands import FOUNDED_KIND, VERSION, AppendActs
 from dwd.meta.core.control.records.commands import ABSENT, SetRecord, SetRecords
 from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.records import Kept, Records
@@ -77,8 +76,8 @@ class Bootstrapper:
         return 3600.0 if self._meta.has_trail() else 2.0
 
     async def work(self) -> Progress:
-        """Creates the audit group if it does not exist and the metadata version allows it."""
-        if not self._meta.has_trail() and self._meta.version(CONTROL_GROUP) >= VERSION:
+        """Creates the audit group if it does not exist."""
+        if not self._meta.has_trail():
             await self._create_group()
         return Progress.IDLE
 
@@ -124,12 +123,7 @@ class Restart:
         return sum(record.value.restarts for record in self._groups.read_local(self._meta.view))
 
     async def find_group_record(self) -> Kept[BootstrapState] | None:
-        """Returns the record which says that the audit group exists, or None while the group is being created.
-
-        Raises Conflict if the control group's version is too old to restart the audit log.
-        """
-        if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise version_needed_error("restarting the audit log", RENEWAL_VERSION)
+        """Returns the record which says that the audit group exists, or None while the group is being created."""
         return await self._groups.find(NAME)
 
     async def request_restart(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:

@@ -25,15 +25,14 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.audit.roots import Root
 from dwd.base.frozen import frozen
-from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, LogIndex, stamp_ms
+from dwd.base.ids import AUDIT_GROUP, LogIndex, stamp_ms
 from dwd.base.units import HOUR_MS
 from dwd.features.audit.recording.bootstrap import KEY_KIND, NAME, BootstrapState
 from dwd.features.audit.recording.core.backlog import unavailable_error
 from dwd.features.audit.recording.core.queries import FormerKey
 from dwd.features.audit.recording.replicas import Replicas
 from dwd.meta.client import MetaClient
-from dwd.meta.core.audit.commands import RENEWAL_VERSION, CutRoot, ListRoots, SignRoot, TrailHead
-from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.audit.commands import CutRoot, ListRoots, SignRoot, TrailHead
 from dwd.meta.records import Kept, Records
 from dwd.net.keys.keyring import Keyring
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
@@ -93,8 +92,6 @@ class Keys:
 
     async def rotate(self) -> None:
         """Replaces the key with a new one. Call `record_last_root` next. Raises Conflict or InvalidArgument."""
-        if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            raise version_needed_error("rotating the audit log key", RENEWAL_VERSION)
         record = await self._require_key_record()
         old = self._decrypt_key(record)
         if len(old.former) >= FORMER_KEYS_MAX:

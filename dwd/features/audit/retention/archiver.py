@@ -8,7 +8,7 @@ Invariant: a record is trimmed only after its segment was read back and its reco
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from itertools import takewhile
 
@@ -39,10 +39,7 @@ _log = structlog.get_logger("dwd.audit")
 
 
 class Archiver:
-    """The worker that archives and trims the audit log, on the audit group's leader.
-
-    `needed_from` returns the sequence number of the oldest record that must not be trimmed, or None.
-    """
+    """The worker that archives and trims the audit log, on the audit group's leader."""
 
     name = "audit.seal"
     idle_seconds = 30.0
@@ -56,9 +53,7 @@ class Archiver:
         clock: Clock,
         reconciler: Reconciler,
         expiry: Expiry,
-        needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
-        self._needed_from = needed_from
         self._history, self._reader, self._archive = history, history.reader, archive
         self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
@@ -133,8 +128,7 @@ class Archiver:
             return None
         if stamp_ms(root.stamp) + 1000 * HOT_PERIOD.effective_value(self._view.topology()) > self._clock.unix_ms():
             return None
-        needed = await self._needed_from() if self._needed_from else None
-        return root if needed is None or root.last < needed else None
+        return root
 
     async def _verify_archived(self, root: Root) -> None:
         tree = Tree()

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import replace
-from typing import cast
 
 from dwd.api.admin.recoveries import list_recovery_records as recovery_records
 from dwd.base.clock import Clock
 from dwd.base.errors import SafetyRefused
-from dwd.base.ids import CONTROL_GROUP, ClusterId
+from dwd.base.ids import ClusterId
 from dwd.base.settings.declaration import Values
 from dwd.base.settings.keys import CLUSTER
 from dwd.base.settings.proposal import Proposal
@@ -22,10 +21,8 @@ from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.settings import RETENTION_YEARS
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.client import MetaClient
-from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.objects.ports import Objects
 from dwd.objects.service import ObjectService
-from dwd.runtime import lazy
 
 
 class RetentionContext:
@@ -44,13 +41,11 @@ class RetentionContext:
         objects: Objects,
         clock: Clock,
         recoveries: Callable[[], int],
-        needed_from: Callable[[], Awaitable[int | None]] | None = None,
     ) -> None:
         self.archive = archive = Archive(meta=meta, objects=objects, reader=reader, clock=clock)
         self.audit = audit
         self.history = FullLog(cluster=cluster, reader=reader, archive=archive, clock=clock)
         self.archiver = Archiver(
-            needed_from=needed_from,
             history=self.history,
             archive=archive,
             view=meta.view,
@@ -67,20 +62,7 @@ def retention_context(context: FeatureContext) -> RetentionContext:
     restart = Restart(meta=context.meta, clock=context.clock)
 
     def count_recoveries() -> int:
-        if context.meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
-            return 0
         return len(recovery_records(context.meta.view.topology())) + restart.count()
-
-    async def find_oldest_needed() -> int | None:
-        """Returns the oldest record that must stay in the audit log's Raft group, if any.
-
-        Nodes of release 1.1 cannot read the archive when they forward records to a SIEM. While such a node may run,
-        records that have not been forwarded must stay.
-        """
-        if context.meta.version(CONTROL_GROUP) >= RENEWAL_VERSION:
-            return None
-        oldest_needed = await lazy.load("dwd.features.audit.siem.store:find_oldest_unsent_record")
-        return cast("int | None", await oldest_needed(context.meta, context.clock))
 
     return RetentionContext(
         cluster=context.cluster,
@@ -90,7 +72,6 @@ def retention_context(context: FeatureContext) -> RetentionContext:
         objects=ObjectService(replace(context.regions.objects, screen=None)),  # no rule on data may stop the sealing
         clock=context.clock,
         recoveries=count_recoveries,
-        needed_from=find_oldest_needed,
     )
 
 

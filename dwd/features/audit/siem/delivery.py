@@ -21,7 +21,6 @@ from dataclasses import replace
 from ipaddress import ip_network
 from urllib.parse import urlsplit
 
-from dwd.base import gates
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.formats.audit.records import Record
 from dwd.base.units import KIB
@@ -29,7 +28,6 @@ from dwd.base.version import VERSION
 from dwd.features.audit.siem.core import elastic, splunk, syslog
 from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Receipt, Sink, SinkKind
 from dwd.features.audit.siem.core.syslog import MESSAGE_BYTES_DEFAULT
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.view import ControlView
 from dwd.net.http.egress import (
     DIAL_SECONDS,
@@ -47,7 +45,6 @@ from dwd.net.http.tls import load_chain_and_key, new_client_context
 SEND_SECONDS = 15.0
 ANSWER_BYTES_MAX = 256 * KIB
 READ_BYTES = 16_384
-MESSAGE_SIZE_VERSION = gates.SIEM_MESSAGE_SIZE
 PROBE_SECONDS = DIAL_SECONDS + 1
 """The timeout for testing whether a sink's port is open. It is long enough to try a second address of the host."""
 
@@ -167,17 +164,11 @@ async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
     return sink if is_open and not is_vendor_open else moved
 
 
-def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_version: int) -> Sink:
+def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool) -> Sink:
     """Returns the sink with its message size limit set.
 
     If no size is given, a syslog sink inherits the size of `old`, the sink being replaced, or gets the default.
-
-    Raises Conflict if a size is given before every node supports that option.
     """
-    if active_version < MESSAGE_SIZE_VERSION:
-        if sink.message_bytes_max:
-            raise version_needed_error("setting a message size", MESSAGE_SIZE_VERSION)
-        return sink
     if is_given or sink.kind not in OVER_SYSLOG:
         return sink
     size = old.message_bytes_max if old and old.kind in OVER_SYSLOG else MESSAGE_BYTES_DEFAULT

@@ -67,8 +67,3 @@ class SinkStore:
         """Deletes the named sink. Raises NotFound."""
         await self.find(name)
         await self._records.remove(name)
-
-
-async def find_oldest_unsent_record(meta: MetaClient, clock: Clock) -> int | None:
-    """Returns the sequence number of the first record that some sink still needs, or None without sinks."""
-    return min((sink.cursor.next for sink in await SinkStore(meta, clock).all()), default=None)

@@ -23,7 +23,6 @@ from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.intervals import MARKER_SECONDS, RELOAD_SECONDS, Collector, archive_interval
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
-    ANY_MAP,
     RUN_KIND,
     TRACK_KIND,
     PolicyCursor,
@@ -170,9 +169,9 @@ class Archiver:
         The first is an archive in an older format, which cannot continue after a shard split. The second is a policy
         that has no schedule, and whose last backup is older than UNSCHEDULED_MS.
         """
-        dr, outdated = self._dr, is_source_outdated(self._dr, track.source)
+        dr, outdated = self._dr, is_source_outdated(track.source)
         is_old = track.last is not None and stamp_ms(track.last.cut) + UNSCHEDULED_MS < dr.clock.unix_ms()
-        due = outdated or (is_old and track.source.shard_map_epoch == ANY_MAP)
+        due = outdated or is_old
         if not due or dr.clock.monotonic() < state.next_automatic_run or live_runs(dr, name):
             return
         if outdated or await schedules(dr).find(schedule_name(name)) is None:

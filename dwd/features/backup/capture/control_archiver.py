@@ -6,15 +6,12 @@ Invariant: changes refer only to a snapshot that no prune has planned to delete.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from functools import partial
+from dataclasses import dataclass
 
-from dwd.base import gates
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, Stamp
+from dwd.base.ids import Stamp
 from dwd.base.json_form import to_json
 from dwd.base.units import KIB, MIB
-from dwd.features.backup.capture.policy_cursors import update_cursor
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.control_changes import find_changes
 from dwd.features.backup.core.control_json import encode_control, subtract_fingerprints, wrap_fingerprint
@@ -50,7 +47,6 @@ class ControlArchiver:
     def __init__(self, dr: DrContext, policy: str, archive: int, scope: Scope) -> None:
         self._dr, self._policy, self._archive, self._scope = dr, policy, archive, scope
         self._base: _Base | None = None
-        self._is_recorded = False
 
     def start_over(self) -> None:
         self._base = None
@@ -64,7 +60,7 @@ class ControlArchiver:
         fingerprint = dr.fingerprints.get(digest)
         entry = await writer.archive_control_state(self._policy, self._archive, stamp, encoded)
         is_large = len(encoded) > WHOLE_BYTES_MAX and not self._scope.bucket
-        if is_large and fingerprint and dr.meta.version(CONTROL_GROUP) >= gates.CONTROL_CHANGES:
+        if is_large and fingerprint:
             self._base = _Base(entry, control, digest, fingerprint, len(encoded), dr.deadline(CHECK_SECONDS))
         return digest
 
@@ -80,8 +76,5 @@ class ControlArchiver:
             except DwError:  # if that is an outage, the new snapshot fails too
                 return False
             base.check_at = self._dr.deadline(CHECK_SECONDS)
-        if not self._is_recorded:
-            await update_cursor(self._dr, self._policy, self._archive, partial(replace, has_control_changes=True))
-            self._is_recorded = True
         base.bytes_left -= len(encoded)
         return await writer.archive_control_changes(base.entry, stamp, encoded, announce)

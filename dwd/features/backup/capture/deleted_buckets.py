@@ -9,9 +9,8 @@ bucket deletion guarantee this order, so it does not depend on clocks.
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import GroupId
 from dwd.features.backup.capture.holds import parse_hold_name
 from dwd.features.backup.capture.policy_cursors import TRACK_KIND, policy_cursors
 from dwd.features.backup.catalogue.entries import policies
@@ -21,8 +20,6 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.changelog.commands import GetHolds, HoldRow
 from dwd.objects.deleted_keys import KIND, DeletedKeys
 
-VERSION = gates.DELETED_BUCKET_KEYS
-"""The first cluster version that retains deleted buckets' keys. Earlier releases would never remove them."""
 KEYS_MAX = PAGE_MAX
 """The most keys retained at once, because readers load only one page of records."""
 
@@ -37,7 +34,7 @@ async def retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> N
     `dwd.meta.deletion` calls this as a finalizer.
     """
     meta = dr.meta
-    if meta.version(CONTROL_GROUP) < VERSION or not meta.view.has_records(TRACK_KIND):
+    if not meta.view.has_records(TRACK_KIND):
         return
     if not (holds := await _find_unshipped_holds(dr, row.name, {}, deadline)):
         return

@@ -15,9 +15,8 @@ from dataclasses import field, replace
 
 import structlog
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
+from dwd.base.ids import GroupId, JobId, Stamp
 from dwd.features.backup.capture.holds import Hold, parse_hold_name
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Gap, Policy, Run, gaps
@@ -25,7 +24,6 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
 from dwd.meta.core.control.job_rows import JobArgument, JobRow
 from dwd.meta.core.shard.changelog.commands import HoldRow
-from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 
@@ -38,8 +36,6 @@ ANY_MAP = -1
 
 The archive then has one stream of changes for all shards, instead of one for each shard.
 """
-CHECKPOINTS_VERSION = gates.BACKUP_CHECKPOINTS
-"""The first cluster version with checkpoints that outlive their job, scans on several nodes, and adaptive holds."""
 ALL_SHARDS = 0
 """The number of the stream that all shards share. In release 1.1, each shard had a stream under its own number."""
 
@@ -127,8 +123,6 @@ class PolicyCursor:
     """
     control_changed_unix_ms: int = 0
     """When the cluster's control state was first seen to differ from the digest in `control`."""
-    has_control_changes: bool = False
-    """Whether the control state was ever archived as changes, which release 1.4 cannot read."""
     checkpoint: Checkpoint | None = None
     """Where the next incremental backup continues, if a run has trimmed the hold and has not finished."""
 
@@ -156,9 +150,7 @@ async def save_checkpoint(dr: DrContext, job: RunningJob, repo: str, checkpoint:
 
 def source_of(dr: DrContext, policy: Policy) -> Source:
     """Returns the `Source` for a new base backup of the policy."""
-    inherited = dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
-    epoch = ANY_MAP if inherited else _get_shard_map_epoch(dr)
-    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=epoch, recoveries=len(_list_recoveries(dr)))
+    return Source(repo=policy.repo, scope=policy.scope, shard_map_epoch=ANY_MAP, recoveries=len(_list_recoveries(dr)))
 
 
 def _list_recoveries(dr: DrContext) -> list[Stamp]:
@@ -186,12 +178,12 @@ def is_source_current(dr: DrContext, policy: Policy, source: Source) -> bool:
     return same and source.shard_map_epoch in {ANY_MAP, _get_shard_map_epoch(dr)}
 
 
-def is_source_outdated(dr: DrContext, source: Source) -> bool:
-    """Returns whether `source` is tied to one shard map although the cluster version no longer requires that.
+def is_source_outdated(source: Source) -> bool:
+    """Returns whether `source` is tied to one shard map, as those of release 1.1 are.
 
     A shard split would invalidate such a source, whereas a new base backup would survive splits.
     """
-    return source.shard_map_epoch != ANY_MAP and dr.meta.version(CONTROL_GROUP) >= INHERITED_VERSION
+    return source.shard_map_epoch != ANY_MAP
 
 
 def _get_shard_map_epoch(dr: DrContext) -> int:

@@ -123,7 +123,7 @@ class RunKind:
         """Returns whether the run may build on the policy's last backup."""
         if arguments.get("full") == "true" or track.loss:
             return False
-        return is_source_current(self._dr, policy, track.source) and not is_source_outdated(self._dr, track.source)
+        return is_source_current(self._dr, policy, track.source) and not is_source_outdated(track.source)
 
     async def run(self, job: RunningJob) -> None:
         """Runs the backup while sending heartbeats, because one large object may take hours."""
@@ -382,7 +382,6 @@ class RunKind:
                 loss=loss,
                 control=await asyncio.to_thread(control_digest, control),
                 control_changed_unix_ms=earlier.control_changed_unix_ms,
-                has_control_changes=earlier.has_control_changes,
             )
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)

@@ -18,7 +18,6 @@ from dwd.features.backup.capture.hold_limits import FreeSpace, SpaceMeter, cap_h
 from dwd.features.backup.capture.holds import SHARDS_AT_ONCE, Hold, parse_hold_name
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
-    CHECKPOINTS_VERSION,
     RUN_KIND,
     TRACK_KIND,
     PolicyCursor,
@@ -104,15 +103,12 @@ class HoldSweeper:
     ) -> int | None:
         """Returns the limit that the free space allows, or None if that is unknown or no policy needs it."""
         dr = self._dr
-        if self._meter is None or not any(map(self._is_adaptive, known)):
+        if self._meter is None or not any(policy.is_hold_adaptive for policy in known):
             return None
         held = sum(row.bytes_held for rows in holds.values() for row in rows)
         if self._space is None or held >= WATCHED_BYTES_MIN or dr.clock.monotonic() >= self._measurement_due:
             self._space, self._measurement_due = await self._meter.measure_space(), dr.deadline(MEASURE_SECONDS)
         return None if self._space is None else compute_hold_limit(self._space, holds)
-
-    def _is_adaptive(self, policy: Policy) -> bool:
-        return policy.is_hold_adaptive and self._dr.meta.version(CONTROL_GROUP) >= CHECKPOINTS_VERSION
 
     async def _save_hold_limit_in_cursor(self, name: str, bound: int) -> None:
         if (record := await self._cursors.find(name)) and record.value.hold_bytes != bound:
@@ -152,7 +148,7 @@ class HoldSweeper:
         return row.broken and not (policy.continuous and track.archive)  # the archiver reads where the gap begins
 
     def _choose_limit(self, row: HoldRow, policy: Policy, track: PolicyCursor, adaptive_limit: int | None) -> int:
-        if self._meter and self._is_adaptive(policy):
+        if self._meter and policy.is_hold_adaptive:
             if adaptive_limit is None:
                 return row.bytes_max
             is_close = abs(adaptive_limit - row.bytes_max) <= LIMIT_TOLERANCE * adaptive_limit

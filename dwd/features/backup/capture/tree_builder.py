@@ -33,7 +33,7 @@ from typing import TypeVar
 from dwd.base.errors import Conflict, DwError
 from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp
+from dwd.base.ids import NodeId, Stamp
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import MIB
 from dwd.features.backup.capture.batch_reads import split_by_size
@@ -42,7 +42,6 @@ from dwd.features.backup.capture.holds import Hold, history_lost_error
 from dwd.features.backup.capture.policy_cursors import (
     ALL_SHARDS,
     ANY_MAP,
-    CHECKPOINTS_VERSION,
     Checkpoint,
     Source,
     save_checkpoint,
@@ -81,8 +80,6 @@ T = TypeVar("T")
 
 CHECKPOINT_SECONDS = 10.0
 """The length of a slice of the scan."""
-REPLAY_CHECKPOINT_FACTOR = 30
-"""How much rarer checkpoints are while changes are applied in format 1, where they rewrite pages all over the tree."""
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 1_000, 128
 CHANGES_BYTES = 16 * MIB
 """How many changes are read at once. Of several changes to one version among them, only the last is copied."""
@@ -409,14 +406,12 @@ class TreeBuilder:
         self._cursor = replace(self._cursor, reached=max(before, reached))
         if self._cursor.cut:
             await self._report_replay(rows, self._applied_until - before)
-        factor = 1 if self._writer.repository.config.format > 1 else REPLAY_CHECKPOINT_FACTOR
-        is_due = now - self._saved_at >= CHECKPOINT_SECONDS * factor
+        is_due = now - self._saved_at >= CHECKPOINT_SECONDS
         if now - self._looked_at >= self._look_seconds:
             self._looked_at = now
             if await self._prunes.is_due():
                 await self._checkpoint_and_trim()
                 await self._prunes.give_way(self._cursor.files)
-            is_due = is_due or (now - self._saved_at >= CHECKPOINT_SECONDS and await self._is_hold_filling())
         if is_due:
             await self._checkpoint_and_trim()
 
@@ -438,10 +433,7 @@ class TreeBuilder:
     @property
     def _may_trim(self) -> bool:
         """Whether the run may trim its hold before the manifest is written. An archive's hold is the archiver's."""
-        cursor = self._cursor
-        if cursor.archive or cursor.source.shard_map_epoch != ANY_MAP:
-            return False
-        return not cursor.previous or self._dr.meta.version(CONTROL_GROUP) >= CHECKPOINTS_VERSION
+        return not self._cursor.archive and self._cursor.source.shard_map_epoch == ANY_MAP
 
     async def _is_hold_filling(self) -> bool:
         """Returns whether the run should trim its hold soon. Raises Conflict HISTORY_LOST if the hold has broken."""

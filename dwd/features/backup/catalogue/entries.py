@@ -54,10 +54,7 @@ class Policy:
     rpo_seconds: int = 0
     """The recovery point objective. An alarm is raised if a change is not backed up within this time."""
     archive_interval_seconds: int = 1
-    """How long a continuous policy collects changes before it archives them. 0 means that this follows the RPO.
-
-    Release 1.3 ignores this field, and drops it when it changes the policy. Both mean one second, which meets any RPO.
-    """
+    """How long a continuous policy collects changes before it archives them. 0 means that this follows the RPO."""
 
     @property
     def is_hold_adaptive(self) -> bool:

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, StorageFailed
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
@@ -20,7 +20,7 @@ from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.core.values import Manifest, parse_path_number
 from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.repository.repository import FORMAT_2_VERSION, Repository, open_repository, read_config
+from dwd.features.backup.repository.repository import Repository, open_repository, read_config
 from dwd.features.backup.repository.salvage.files import open_despite_damage
 from dwd.features.backup.repository.targets.as_of import AS_OF, make_read_only_error, make_s3_target, split_as_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
@@ -51,7 +51,6 @@ async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -
     record = await require_repo(dr, name, writable=writable)
     target = await open_target_at(dr, record.value.location)
     repository = await open_repository(target, repos(dr).decrypt_secret(record), scratch=dr.scratch)
-    repository.newest_format = get_newest_format(dr)
     if writable:
         await repository.check_owner(dr.cluster)
     return repository
@@ -95,11 +94,6 @@ async def advise_on_repo(dr: DrContext, name: str, file: str = "") -> str:
 def offer_earlier_repo(dr: DrContext, name: str) -> AbstractAsyncContextManager[None]:
     """Adds the result of `advise_on_repo` to an error that is raised because the repository is unreadable."""
     return offer_earlier_state(partial(advise_on_repo, dr, name))
-
-
-def get_newest_format(dr: DrContext) -> int:
-    """Returns the newest repository format that every release to which the cluster can roll back reads."""
-    return 2 if dr.meta.version(CONTROL_GROUP) >= FORMAT_2_VERSION else 1
 
 
 def parse_location(location: str) -> tuple[str, str, str]:

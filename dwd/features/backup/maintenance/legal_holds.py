@@ -51,9 +51,7 @@ async def _list_copies(repository: Repository) -> dict[str, list[str]]:
 
 async def _write_copy(repository: Repository, path: str, reason: str = "") -> bool:
     """Copies a hold on S3, and returns whether it did. `reason` applies if the hold's file is missing."""
-    # Release 1.3 would leave a copy in force when it releases the hold.
-    is_needed = repository.newest_format > 1 and isinstance(repository.target, OverwritingTarget)
-    if is_needed and (reason := await _read_reason(repository, path) or reason):
+    if isinstance(repository.target, OverwritingTarget) and (reason := await _read_reason(repository, path) or reason):
         await repository.store(f"{path}.{secrets.token_hex(16)}", reason.encode())
         return True
     return False
@@ -115,7 +113,7 @@ async def sync_legal_holds(dr: DrContext, repo: str, repository: Repository) -> 
     await restore_legal_holds(repository)
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
     for path in sorted({numbered_path("holds", number) for number in held} - set(await _list_copies(repository))):
-        await _write_copy(repository, path)  # the hold was placed before finalizing
+        await _write_copy(repository, path)  # release 1.3 and earlier wrote no copy
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):

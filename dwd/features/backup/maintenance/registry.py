@@ -21,7 +21,7 @@ from dwd.features.backup.catalogue.entries import (
     target_locks,
     verification_records,
 )
-from dwd.features.backup.catalogue.lookup import get_newest_format, open_target_at, require_repo
+from dwd.features.backup.catalogue.lookup import open_target_at, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
 from dwd.features.backup.repository.archive import find_archive_end
@@ -210,6 +210,5 @@ async def _open_or_create(dr: DrContext, spec: RepoSpec, probe: Probe | None) ->
         recipients=spec.recipients,
         escrow=spec.escrows,
         lock_days=spec.lock_days,
-        format_number=get_newest_format(dr),
         scratch=dr.scratch,
     )

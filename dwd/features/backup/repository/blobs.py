@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -50,20 +49,14 @@ class BlobWriter:
     def __init__(self, repository: Repository, *, refresh: bool) -> None:
         self.written_bytes = 0
         self._repository = repository
-        self._index_files = IndexFiles(repository, repairs=True) if refresh and repository.config.format > 1 else None
-        self._stale = refresh and self._index_files is None
+        self._index_files = IndexFiles(repository, repairs=True) if refresh else None
         self._unpublished: dict[str, list[BlobPlace]] = {}
         self._marks: list[str] | None = None
         self._open, self._closed = _Pack(), list[_Pack]()
         self._window, self._upload_ended = RequestWindow(most=UPLOADS_MAX), asyncio.Event()
         self._present: dict[str, bool] = {}
-        self._preferred: frozenset[str] = frozenset()
         self._avoided: frozenset[str] = frozenset()
         self._lock = asyncio.Lock()
-
-    def prefer(self, packs: Collection[str]) -> None:
-        """Prefers these packs from now on when several hold a blob."""
-        self._preferred = frozenset(packs)
 
     def set_excluded_packs(self, packs: Collection[str]) -> None:
         """Sets the packs to treat as absent when looking up blobs, replacing the previous set."""
@@ -71,11 +64,6 @@ class BlobWriter:
 
     async def find_missing(self, blobs: Collection[bytes]) -> set[bytes]:
         """Returns the blobs that are neither stored nor buffered. A pack counts only if its table is intact."""
-        if self._stale and blobs:
-            async with self._lock:
-                if self._stale:
-                    await self._repository.index.refresh()
-                    self._stale = False
         held = (self._open, *self._closed)
         wanted = {blob for blob in blobs if not any(blob in pack.boxes for pack in held)}
         while True:  # each round rules out a pack
@@ -133,14 +121,7 @@ class BlobWriter:
 
         Raises Conflict repository.blob_lacking if a blob is in no pack.
         """
-        return tuple(await self.bytes_by_pack(blobs))
-
-    async def bytes_by_pack(self, blobs: set[bytes]) -> dict[str, int]:
-        """Returns how many bytes the blobs occupy in each pack, sorted by pack. Raises as `packs_of` does."""
-        held: Counter[str] = Counter()
-        for place in (await self.locate(blobs)).values():
-            held[place.pack] += place.length
-        return dict(sorted(held.items()))
+        return tuple(sorted({place.pack for place in (await self.locate(blobs)).values()}))
 
     async def locate(self, blobs: set[bytes]) -> dict[bytes, BlobPlace]:
         """Returns a usable place for each blob. Raises as `packs_of` does."""
@@ -191,8 +172,7 @@ class BlobWriter:
         places = await self._repository.index.find(blobs)
         usable = await self.filter_usable({place.pack for place in places})
         for place in places:
-            better = place.blob not in located or place.pack in self._preferred
-            if better and place.pack in usable and place.pack not in self._avoided:
+            if place.blob not in located and place.pack in usable and place.pack not in self._avoided:
                 located[place.blob] = place
         return located
 

@@ -1,4 +1,4 @@
-"""Saves the progress of a draft in format 2, as a log of runs.
+"""Saves the progress of a draft as a log of runs.
 
 A checkpoint writes the new rows and one short record, and reads nothing of the tree. It therefore costs what was added
 since the last one. `Compactor.settle` later turns the log into a tree.
@@ -54,7 +54,7 @@ async def join_logs(writer: TreeWriter, trees: Sequence[str]) -> str:
     logs = [(await open_log(writer.repository, tree), tree) for tree in trees if tree]
     parts = sorted(((log, tree) for log, tree in logs if log.last), key=lambda part: part[0].first)
     if any(left.last >= right.first for (left, _), (right, _) in pairwise(parts)):
-        raise make_overlap_error()
+        raise InvalidArgument("repository.overlap", "cannot join trees whose key ranges overlap")
     joined = Log(
         previous=tuple(tree for _, tree in parts),
         first=parts[0][0].first if parts else b"",
@@ -79,8 +79,3 @@ async def replay_log(repository: Repository, tree: str) -> AsyncIterator[str | L
                 yield entry
         else:  # the record is read again when it is due, so that memory holds only paths
             stack += [(path, True), *((earlier, False) for earlier in reversed(log.previous))]
-
-
-def make_overlap_error() -> InvalidArgument:
-    """Returns the error for trees that cannot be joined."""
-    return InvalidArgument("repository.overlap", "cannot join trees whose key ranges overlap")

@@ -1,7 +1,4 @@
-"""Applies changes to the sorted rows of a backup, where each row is one object version.
-
-Both writing a new backup and reading a point-in-time view use this merge.
-"""
+"""Applies changes to the sorted rows of a backup, where each row is one object version."""
 
 from __future__ import annotations
 

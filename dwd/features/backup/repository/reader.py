@@ -99,17 +99,13 @@ class Reader:
             if earlier.policy == later.policy and earlier.last < later.first
         ]
 
-    async def tree(self, manifest: Manifest) -> Tree:
-        """Returns a backup's tree as `Repository.tree` does, checked against its Merkle root."""
-        tree = await self.repository.tree(manifest.tree)
-        if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
-            raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
-        return tree
-
     async def read_top(self, manifest: Manifest) -> Root | Tree:
-        """Works like `tree`, but reads only the root of a backup in format 2."""
+        """Returns a backup's root, or its list of pages in format 1, checked against its Merkle root."""
         if not manifest.tree.endswith(ROOT):
-            return await self.tree(manifest)
+            tree = await self.repository.tree(manifest.tree)
+            if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
+                raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
+            return tree
         if merkle_root_of(plain := await self.repository.load(manifest.tree)) != manifest.merkle_root:
             raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return await asyncio.to_thread(from_json, Root, plain)

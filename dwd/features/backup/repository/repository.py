@@ -22,7 +22,6 @@ from pathlib import Path
 
 import apsw
 
-from dwd.base import gates
 from dwd.base.errors import (
     AlreadyExists,
     Conflict,
@@ -50,7 +49,7 @@ from dwd.features.backup.repository.core.keys import (
     strip_file_header,
     verify_signed_file,
 )
-from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, ROOT, is_virtual_page
+from dwd.features.backup.repository.core.nodes import BODIES, BRANCH
 from dwd.features.backup.repository.core.packs import BlobPlace, parse_header_length, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
@@ -65,8 +64,7 @@ from dwd.features.backup.repository.core.values import (
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.as_of import AsOfTarget
-from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target, VirtualPageTarget
-from dwd.features.backup.repository.virtual_pages import VirtualPages
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target
 from dwd.runtime.request_window import RequestWindow
 
 CONDEMNED = "condemned/"
@@ -78,8 +76,8 @@ FIRST_READ_BYTES = 16384
 PACKS_AT_ONCE = 1000
 READS_AT_ONCE, READS_AT_ONCE_MAX = 4, 32
 INDEXES_KEPT_MAX = 4
-FORMAT_2_VERSION = gates.BACKUP_FORMAT_2
-"""The active version from which a cluster writes format 2, because it can no longer roll back to release 1.3."""
+FORMAT = 2
+"""The format in which backups are written. Opening a writer upgrades a repository to it."""
 CHECKS_BEFORE_LISTING = 2_000
 IndexEntry = tuple[bytes, str, int, int]
 """The name of a blob, and its pack, offset and length."""
@@ -100,10 +98,6 @@ class Repository:
         self.scratch = scratch
         self.fingerprint = fingerprint_of(key.public)
         self.index = Index(target, key, scratch)
-        self._virtual_pages = VirtualPages()
-        self._salt_seed = secrets.token_bytes(SALT_BYTES)
-        self.newest_format = 1
-        """The newest format that the cluster may write. Opening a writer upgrades the repository to it."""
 
     async def reload(self) -> Config:
         """Reads the newest configuration. Raises Corrupt if it is damaged, rolled back, or another repository's."""
@@ -167,10 +161,10 @@ class Repository:
         await self._write_next_config(self.config)
 
     async def upgrade_format(self) -> None:
-        """Makes `newest_format` the format of later backups, unless it is already. Only the owner may call it."""
-        if self.config.format < self.newest_format:
+        """Makes FORMAT the format of later backups, unless it is already. Only the owner may call it."""
+        if self.config.format < FORMAT:
             try:
-                await self._write_next_config(replace(self.config, format=self.newest_format))
+                await self._write_next_config(replace(self.config, format=FORMAT))
             except Conflict:
                 await self.check_owner(self.config.owner)
                 await self.upgrade_format()
@@ -196,8 +190,6 @@ class Repository:
 
     async def load(self, path: str) -> bytes:
         """Reads and decrypts a file."""
-        if is_virtual_page(path):
-            return await self._virtual_pages.load(self, path)
         return await asyncio.to_thread(self.key.unseal, path, await self.target.get(path))
 
     async def store(self, path: str, plain: bytes) -> int:
@@ -228,8 +220,6 @@ class Repository:
 
     async def check(self, path: str) -> int:
         """Reads a file of any kind and authenticates every byte. Returns its size."""
-        if is_virtual_page(path):
-            return len(await self._seal_virtual_page(path))
         stored = await self.target.get(path)
         await asyncio.to_thread(authenticate_file, self.key, path, stored)
         return len(stored)
@@ -246,23 +236,11 @@ class Repository:
         return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
 
     async def tree(self, path: str) -> Tree:
-        """Reads a tree, which is the index of a backup's pages. An empty path gives an empty tree.
-
-        In format 2, this reads all rows, and the pages are computed whenever they are read. A `View` costs less.
-        """
-        if path.endswith((ROOT, LOG)):
-            if isinstance(self.target, VirtualPageTarget):
-                self.target.read_virtual_page = self._seal_virtual_page
-            return await self._virtual_pages.build_tree(self, path)
+        """Reads a tree of format 1, which is the index of a backup's pages. An empty path gives an empty tree."""
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
         return await asyncio.to_thread(decode_page, await self.load(page))
-
-    async def _seal_virtual_page(self, path: str) -> bytes:
-        """Returns a virtual page as an encrypted file. Its salt is stable, so that it can be read in ranges."""
-        salt = bytes.fromhex(self.key.name_of(self._salt_seed + path.encode()))[:SALT_BYTES]
-        return await asyncio.to_thread(self.key.seal, path, await self.load(path), salt)
 
     async def _write_next_config(self, changed: Config) -> None:
         config = replace(changed, generation=changed.generation + 1)
@@ -280,7 +258,6 @@ async def create_repository(
     escrow: Sequence[str] = (),
     secret: bytes = b"",
     lock_days: int = 0,
-    format_number: int = 1,
 ) -> Repository:
     """Creates a repository in an empty location. Raises AlreadyExists or InvalidArgument.
 
@@ -293,7 +270,7 @@ async def create_repository(
         for recipient in dict.fromkeys([*recipients, *escrow])
     )
     config = Config(
-        generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days, format=format_number
+        generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days, format=FORMAT
     )
     await require_empty(target)
     await _check_capabilities(target, lock_days)

@@ -9,8 +9,8 @@
     manifest = await writer.commit(tree, policy=..., ...)
 
 A blob is the data of one block, and a pack is a file of many blobs. A tree is the list of all object versions in a
-backup. A base is a full backup. A segment is a file of archived changes. The repository's configuration says in which
-format trees are written. A tree that was saved in format 1 can be continued in format 2.
+backup. A base is a full backup. A segment is a file of archived changes. Trees are written in format 2. A tree that an
+earlier release saved in format 1, finished or not, is continued in format 2.
 
 Invariant: a file is written only after all files that it references are durable.
 
@@ -24,20 +24,16 @@ import asyncio
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise
 
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
 from dwd.features.backup.repository.archive import is_void
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import Announce, append_manifest
-from dwd.features.backup.repository.checkpoints import extend_log, join_logs, make_overlap_error, open_log
+from dwd.features.backup.repository.checkpoints import extend_log, join_logs, open_log
 from dwd.features.backup.repository.compaction import Compactor
-from dwd.features.backup.repository.core.content_root import content_root
-from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.keys import SALT_BYTES
 from dwd.features.backup.repository.core.nodes import (
     LOG,
@@ -47,10 +43,9 @@ from dwd.features.backup.repository.core.nodes import (
     Totals,
     earliest,
     merkle_root_of,
-    partition_of_pages,
 )
-from dwd.features.backup.repository.core.pages import PAGE_BYTES, cut_pages, encode_page
-from dwd.features.backup.repository.core.rows import Row, decode_row, encode_row, sort_key
+from dwd.features.backup.repository.core.pages import PAGE_BYTES
+from dwd.features.backup.repository.core.rows import Row, encode_row, sort_key
 from dwd.features.backup.repository.core.segments import (
     ControlEntry,
     Segment,
@@ -59,11 +54,10 @@ from dwd.features.backup.repository.core.segments import (
     encode_segment,
     parse_archive_path,
 )
-from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered_path
-from dwd.features.backup.repository.merge import merge_changes
+from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered_path
 from dwd.features.backup.repository.protection import check_files, lock_files
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.repository.spool import END, Spool
+from dwd.features.backup.repository.spool import Spool
 from dwd.features.backup.repository.tree_writer import RunBuilder, TreeWriter
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -108,27 +102,15 @@ class Writer:
     def written_bytes(self) -> int:
         return self._sealed_bytes + self.blobs.written_bytes + self.trees.written_bytes
 
-    def uses_format_2(self, *trees: str) -> bool:
-        """Returns whether what derives from these trees has format 2. Another node may have upgraded the repository."""
-        return self.repository.config.format > 1 or any(tree.endswith((ROOT, LOG)) for tree in trees)
-
     def draft(self, tree: str = "", *, page_bytes: int = PAGE_BYTES) -> Draft:
-        return (LogDraft if self.uses_format_2(tree) else Draft)(self, tree, page_bytes)
+        return Draft(self, tree, page_bytes)
 
     async def join(self, trees: Sequence[str]) -> str:
         """Combines saved trees, in any order, and returns the path of the result. An empty path is an empty tree.
 
         Raises InvalidArgument if the range from one tree's first key to its last overlaps that of another.
         """
-        if self.uses_format_2(*trees):
-            return await join_logs(self.trees, trees)
-        parts = [pages for tree in trees if (pages := (await self.repository.tree(tree)).pages)]
-        parts.sort(key=lambda pages: pages[0].first)
-        if any(left[-1].last >= right[0].first for left, right in pairwise(parts)):
-            raise make_overlap_error()
-        joined = [replace(page, closed=True) for pages in parts[:-1] for page in pages]
-        joined += parts[-1] if parts else ()
-        return await self.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(joined))))
+        return await join_logs(self.trees, trees)
 
     async def commit(
         self,
@@ -153,8 +135,7 @@ class Writer:
         Raises Corrupt if a file is missing or marked as damaged.
         """
         _ = archive_folder_path(policy, hold)
-        finish = self._finish_root if self.uses_format_2(tree) else self._finish_pages
-        tree, totals, merkle_root = await finish(tree, cut)
+        tree, totals, merkle_root = await self._finish_tree(tree, cut)
         await self.repository.check_owner(self._cluster)
         draft = Manifest(
             number=0,
@@ -261,8 +242,8 @@ class Writer:
             await self.announce_manifest(path, files)
         await self._check_still_owner()
 
-    async def _finish_root(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
-        """Completes, checks and locks a tree in format 2. Returns its path, its totals and its Merkle root."""
+    async def _finish_tree(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
+        """Completes, checks and locks a tree. Returns its path, its totals and its Merkle root."""
         compactor, now = Compactor(self.trees), stamp_ms(cut)
         root = await compactor.drop_expired_rows(await compactor.settle(tree), now)
         root = await check_files(self.repository, root)
@@ -280,22 +261,6 @@ class Writer:
         path = await self.trees.write_node(root, ROOT)
         return path, root.totals, merkle_root_of(await self.repository.load(path))
 
-    async def _finish_pages(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
-        """Works like `_finish_root` in format 1."""
-        tree = tree or await self.draft().save()
-        state = await self.repository.tree(tree)
-        pages, packs = [page.path for page in state.pages], state.packs
-        await self._check_present("pages/", pages)
-        await self._check_present("packs/", packs)
-        for path in (await self.repository.list_unusable()).intersection([*pages, *packs]):
-            if path.startswith("packs/"):
-                raise make_damaged_error(path, "was marked as damaged")
-            _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
-        if self.repository.config.lock_days:
-            await self.repository.check_owner(self._cluster)
-            await self._apply_object_lock([*pages, *packs], cut)
-        return tree, partition_of_pages(state.pages).totals, await asyncio.to_thread(lambda: state.merkle_root)
-
     async def _store_at(self, path: str, plain: bytes) -> None:
         written = await self.repository.store(path, plain)
         self._sealed_bytes += written
@@ -304,14 +269,6 @@ class Writer:
         known, target = self.repository.config, self.repository.target
         if known.owner != self._cluster or await target.exists(numbered_path("config", known.generation + 1)):
             await self.repository.check_owner(self._cluster)
-
-    async def _check_present(self, folder: str, paths: list[str]) -> None:
-        unseen = set(paths)
-        async for file in self.repository.target.files(folder):
-            unseen.discard(file.path)
-        for path in sorted(unseen):
-            if not await self.repository.target.exists(path):
-                raise make_missing_error(path)
 
     def _locked_until(self, stamp: Stamp) -> int:
         days = self.repository.config.lock_days
@@ -327,7 +284,7 @@ class Writer:
 class Draft:
     """A tree that is being edited. Changes wait in a temporary file until `save`, and need not be sorted by name.
 
-    This class writes format 1, in which each `save` rewrites every page that a change touches.
+    A `save` costs only what was added since the last one.
     """
 
     def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
@@ -336,96 +293,34 @@ class Draft:
         self._tree = tree
         self._page_bytes = page_bytes
         self._changes = Spool(self._repository.scratch)
-
-    async def add(self, versions: Sequence[SavedVersion]) -> None:
-        """Adds scanned versions. Any change in the same `save` overrides them."""
-        await self._changes.put((0, (sort_key(version.name), encode_row(version))) for version in versions)
-
-    async def apply(self, changes: Sequence[SavedChange]) -> None:
-        """Adds changes. Changes to the same version must arrive in changelog order."""
-        await self._changes.put((change.stamp, (sort_key(change.name), encode_row(change.after))) for change in changes)
-
-    async def apply_rows(self, rows: Sequence[tuple[Stamp, Row]]) -> None:
-        """Adds changes that are already encoded as a segment's rows."""
-        await self._changes.put(rows)
-
-    async def save(self) -> str:
-        """Persists the writer's blobs and all pending changes, and returns the new tree's path."""
-        await self._writer.blobs.flush()
-        if not self._tree or await self._changes.next_key(b"") != END:
-            old = await self._repository.tree(self._tree)
-            self._writer.blobs.prefer(old.packs)
-            pages = await self._rewrite_pages(old.pages)
-            self._tree = await self._writer.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(pages))))
-            self._changes = Spool(self._repository.scratch)
-        return self._tree
-
-    async def _rewrite_pages(self, old: Sequence[Page]) -> list[Page]:
-        pages: list[Page] = []
-        rest: list[Row] = []
-        waiting: list[Sequence[Row]] = []
-        after, changed = b"", await self._changes.next_key(b"")
-        for page in (*old, None):
-            last = END if page is None else page.last
-            if page is not None and not rest and changed > last and (page.closed or changed == END):
-                pages.append(page)
-            else:
-                rows = [] if page is None else await self._repository.rows(page.path)
-                async for batch in merge_changes(rows, self._changes, after, last):
-                    closed, rest = await asyncio.to_thread(cut_pages, rest + batch, self._page_bytes)
-                    waiting += closed
-                    if len(waiting) >= CALLS_AT_ONCE:
-                        pages += await self._write_pages(waiting)
-                        waiting = []
-                changed = await self._changes.next_key(last)
-            after = last
-        pages = sorted(pages + await self._write_pages(waiting), key=lambda page: page.first)
-        return [*pages, await self._write_page(rest, closed=False)] if rest else pages
-
-    async def _write_pages(self, waiting: list[Sequence[Row]]) -> list[Page]:
-        """Writes complete pages concurrently, to hide the target's latency."""
-        pages = []
-
-        async def write(rows: Sequence[Row]) -> None:
-            pages.append(await self._write_page(rows, closed=True))
-
-        await for_each_concurrent(waiting, write, at_once=CALLS_AT_ONCE)
-        return pages
-
-    async def _write_page(self, rows: Sequence[Row], *, closed: bool) -> Page:
-        """Writes the rows as one page, and returns the page's description."""
-        page, blobs, plain = await asyncio.to_thread(_build_page, rows, closed=closed)
-        held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
-        return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)
-
-
-class LogDraft(Draft):
-    """A draft in format 2. A `save` costs only what was added since the last one, in whatever order."""
-
-    def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
-        super().__init__(writer=writer, tree=tree, page_bytes=page_bytes)
         self._log: Log | None = None
         self._scanned: RunBuilder | None = None
         self._since_unix_ms = 0
         self._lock = asyncio.Lock()
 
     async def add(self, versions: Sequence[SavedVersion]) -> None:
+        """Adds scanned versions. Any change in the same `save` overrides them."""
         rows = await asyncio.to_thread(lambda: [(sort_key(version.name), encode_row(version)) for version in versions])
         async with self._lock:
             self._scanned = self._scanned or await self._start_runs()
             await self._scanned.add(rows)
 
     async def apply(self, changes: Sequence[SavedChange]) -> None:
+        """Adds changes. Changes to the same version must arrive in changelog order."""
         async with self._lock:
             self._note_stamps(change.stamp for change in changes)
-            await super().apply(changes)
+            await self._changes.put(
+                (change.stamp, (sort_key(change.name), encode_row(change.after))) for change in changes
+            )
 
     async def apply_rows(self, rows: Sequence[tuple[Stamp, Row]]) -> None:
+        """Adds changes that are already encoded as a segment's rows."""
         async with self._lock:
             self._note_stamps(stamp for stamp, _ in rows)
-            await super().apply_rows(rows)
+            await self._changes.put(rows)
 
     async def save(self) -> str:
+        """Persists the writer's blobs and all pending changes, and returns the new tree's path."""
         async with self._lock:
             await self._writer.blobs.flush()
             scanned = await self._scanned.finish() if self._scanned else []
@@ -450,22 +345,6 @@ class LogDraft(Draft):
     async def _open_log(self) -> Log:
         self._log = self._log or await open_log(self._repository, self._tree)
         return self._log
-
-
-def _build_page(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:
-    versions = [decode_row(*row) for row in rows]
-    page = Page(
-        path="",
-        first=rows[0][0],
-        last=rows[-1][0],
-        closed=closed,
-        versions=len(rows),
-        object_bytes=sum(version.content.size for version in versions),
-        content_root=content_root(versions),
-        packs=(),
-        unsaved=sum(version.lacks_data for version in versions),
-    )
-    return page, _blobs_of(versions), encode_page(rows)
 
 
 def _blobs_of(versions: Iterable[SavedVersion]) -> set[bytes]:

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
@@ -24,7 +23,6 @@ from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, par
 from dwd.features.backup.restore.core.spec import KIND as JOB_KIND
 from dwd.features.backup.restore.history import Earlier, read_restore_record, restorations
 from dwd.features.backup.restore.version_lists import expire_lists
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.restore.commands import CloseVigil, InspectVersions, OpenVigil
@@ -33,7 +31,6 @@ from dwd.meta.records import Records, zero_padded_name
 from dwd.runtime.worker import Progress
 
 KIND = ATTEMPT_KIND
-VERSION = gates.RESTORE_ATTEMPTS
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
 """How long to keep a completed attempt after its job ends. After this time, nothing can reopen its tracker."""
@@ -75,15 +72,12 @@ def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
 
 async def begin_attempt(dr: DrContext, job: JobId, arguments: Mapping[str, str], fence: Fence | None = None) -> None:
     """Starts tracking client changes in the shards. It is idempotent, and raises as `find_earlier_attempts` does."""
-    spec, trackers = parse_spec(arguments), [job]
-    if dr.meta.version(CONTROL_GROUP) >= VERSION:
-        created = (await dr.jobs.get(job, deadline=dr.deadline())).created
-        shared = (await find_earlier_attempts(dr, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
-        new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
-        trackers.append(
-            (await _attempts(dr).update(zero_padded_name(job), lambda old: old or new, fence=fence)).tracker
-        )
-    for tracker in trackers:
+    spec = parse_spec(arguments)
+    created = (await dr.jobs.get(job, deadline=dr.deadline())).created
+    shared = (await find_earlier_attempts(dr, spec, before=job)).tracker or JobId(DELETIONS_ONLY + job)
+    new = Attempt(job=job, arguments=dict(arguments), created=created, tracker=shared)
+    attempt = await _attempts(dr).update(zero_padded_name(job), lambda old: old or new, fence=fence)
+    for tracker in (job, attempt.tracker):
         command = OpenVigil(job=tracker, bucket=spec.target.bucket, prefix=spec.target.prefix)
         for group in shards_of(dr, spec):
             await dr.meta.shard(group, command, deadline=dr.deadline(), fence=fence)
@@ -91,8 +85,6 @@ async def begin_attempt(dr: DrContext, job: JobId, arguments: Mapping[str, str],
 
 async def list_ended_attempts(dr: DrContext, spec: RestoreSpec, *, before: JobId | None = None) -> list[Attempt]:
     """Returns the attempts at the same restore whose jobs are over, oldest first."""
-    if dr.meta.version(CONTROL_GROUP) < VERSION:
-        return []
     earlier = [record.value async for record in _attempts(dr).each() if not before or record.value.job < before]
     return [
         attempt
@@ -147,7 +139,6 @@ async def set_bandwidth(dr: DrContext, job: JobId, bytes_per_second: int) -> Non
     if row.kind != JOB_KIND or row.is_finished:
         what = "has ended" if row.kind == JOB_KIND else "is not a restore"
         raise Conflict("restore.not_running", f"job {job_name(job)} {what}", hint="see `dwctl job list`")
-    require_pacing(dr, "limiting the bandwidth of a restore")
     if (known := await _attempts(dr).find(name := zero_padded_name(job))) is None:
         raise Conflict("restore.not_running", f"job {job_name(job)} has not begun", hint="try again in a moment")
     await _attempts(dr).update(name, lambda old: replace(old or known.value, bytes_per_second=bytes_per_second))
@@ -159,12 +150,6 @@ def get_bandwidth(dr: DrContext, job: JobId, spec: RestoreSpec) -> int:
         if record.value.bytes_per_second is not None:
             return record.value.bytes_per_second
     return spec.bytes_per_second
-
-
-def require_pacing(dr: DrContext, what: str) -> None:
-    """Raises Conflict until an upgrade is finalized. Earlier releases know neither a limit nor an order."""
-    if dr.meta.version(CONTROL_GROUP) < gates.RESTORE_PACING:
-        raise version_needed_error(what, gates.RESTORE_PACING)
 
 
 def list_open_restores(dr: DrContext) -> list[Attempt]:
@@ -186,15 +171,6 @@ async def end_attempt(dr: DrContext, job: JobId) -> None:
         for tracker in sorted({job, attempt.tracker} - {remaining.tracker for remaining in known.values()}):
             await _close_tracker(dr, attempt, tracker)
         await _attempts(dr).remove(zero_padded_name(job))
-
-
-async def end_all_attempts(dr: DrContext) -> None:
-    """Ends all restore attempts and closes their change trackers.
-
-    Releases that predate cluster version VERSION do not know these attempts, and would never close their trackers.
-    """
-    for job in [record.value.job async for record in _attempts(dr).each()]:
-        await end_attempt(dr, job)
 
 
 class AttemptSweeper:

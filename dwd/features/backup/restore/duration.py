@@ -34,7 +34,7 @@ async def describe_duration(
         lines.append("later plans use the measured speed of a restore, or of `dwctl drill run full-restore`")
     if absent:
         lines.append(
-            f"{counted(absent, 'other node takes', 'other nodes take')} no part: a node must answer, run dwd 1.5 or "
-            "later, and be able to read the repository"
+            f"{counted(absent, 'other node takes', 'other nodes take')} no part: a node must answer, "
+            "and be able to read the repository"
         )
     return lines

@@ -9,7 +9,6 @@ from functools import partial
 import structlog
 
 from dwd.base.errors import (
-    Conflict,
     Corrupt,
     DwError,
     NotFound,
@@ -17,7 +16,7 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
+from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json
 from dwd.base.units import format_bytes
 from dwd.features.backup.catalogue import repo_lock
@@ -41,20 +40,17 @@ from dwd.features.backup.restore.planner import (
     OBJECTS,
     SETTINGS,
     plan_restore,
-    require_samples,
     truncate_notes,
 )
 from dwd.features.backup.restore.progress import clear_pending_state, manual_steps, pending_restores
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.backup.restore.version_lists import require_selective_restores
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.shard.restore.commands import CloseVigil
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
-from dwd.objects.context import upgrade_pending_error
 
 _log = structlog.get_logger("dwd.dr")
 
@@ -90,12 +86,6 @@ class RestoreKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
         spec, view = parse_spec(arguments), None
-        if spec.sample:
-            require_samples(self._dr)
-        if arguments.keys() & {"only", "damaged", "pages"}:
-            require_selective_restores(self._dr)
-        if arguments.keys() & {"bandwidth", "first"}:
-            attempts.require_pacing(self._dr, "a restore with --bandwidth or --first")
         try:
             async with offer_earlier_repo(self._dr, spec.repo):
                 view = await self._open_view(spec)
@@ -116,8 +106,6 @@ class RestoreKind:
             )
 
     async def _can_abandon(self, spec: RestoreSpec) -> bool:
-        if self._dr.meta.version(CONTROL_GROUP) < attempts.VERSION:
-            return False
         pending = not spec.scope.bucket and await pending_restores(self._dr).find(spec.repo) is not None
         is_incomplete = any(outcome.is_covered(entry, spec) for entry in history.list_incomplete_restores(self._dr))
         return pending or is_incomplete or bool(await attempts.list_ended_attempts(self._dr, spec))
@@ -258,12 +246,7 @@ class RestoreKind:
     async def _begin(self, job: RunningJob) -> None:
         dr, spec = self._dr, parse_spec(job.arguments)
         self._sources.forget_ended()
-        try:
-            await attempts.begin_attempt(dr, job.id, job.arguments, job.fence)
-        except Conflict as error:
-            if error.code != "meta.version_needed":
-                raise
-            raise upgrade_pending_error() from error  # the shards of a new cluster reach the version in a moment
+        await attempts.begin_attempt(dr, job.id, job.arguments, job.fence)
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)

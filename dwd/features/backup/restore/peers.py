@@ -41,7 +41,7 @@ class SliceStatus:
 
 
 class RestorePeers(Protocol):
-    """Reaches the other nodes. The calls raise DwError, also if the node's release does not have them."""
+    """Reaches the other nodes. The calls raise DwError."""
 
     async def probe(self, node: NodeId, repo: str, backup: str) -> Machine:
         """Returns the node's machine if the node can read the backup's manifest."""

@@ -13,14 +13,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from dwd.base import gates
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused, StorageFailed
 from dwd.base.estimates import Work
-from dwd.base.ids import CONTROL_GROUP, Stamp, job_name
+from dwd.base.ids import Stamp, job_name
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB, counted, format_bytes, join_first_few
 from dwd.base.versions import Versioning
-from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedBlock, Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket, look_alike, split_by_size
@@ -28,7 +26,6 @@ from dwd.features.backup.restore.core.projection import Step
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
@@ -45,7 +42,6 @@ REPAIR_STEPS = (BEGIN, SETTINGS, PROVE)
 SURVEY_SECONDS = 15.0
 SURVEY_VERSIONS = 500
 """How many versions a plan checks if the manifest has its totals, and the restore can meet no existing object."""
-SAMPLES_VERSION = gates.RESTORE_SAMPLES
 SAMPLE_BLOCKS = 4
 TEST_BYTES_MIN, TEST_BYTES_MAX = 1 * MIB, SAMPLE_BLOCKS * BLOCK_BYTES
 """The size of the read with which a plan tests the repository. A smaller read shows only its latency."""
@@ -144,12 +140,6 @@ def require_first_buckets(spec: RestoreSpec, control: SavedControl) -> None:
     if lacking := [name for name in spec.first if name not in saved]:
         hint = f"name some of its buckets with --first: {join_first_few(sorted(saved)) or 'it has none'}"
         raise NotFound("restore.not_in_backup", f"bucket {lacking[0][:80]!r} is not in the backup", hint=hint)
-
-
-def require_samples(dr: DrContext) -> None:
-    """Raises Conflict until an upgrade is finalized. Earlier releases would present a sample as a full restore."""
-    if dr.meta.version(CONTROL_GROUP) < SAMPLES_VERSION:
-        raise version_needed_error("restoring a sample", SAMPLES_VERSION)
 
 
 def truncate_notes(notes: Sequence[str]) -> tuple[str, ...]:

@@ -16,12 +16,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
-from dwd.api.admin.settings.needed_versions import find_needed_version
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.bucket_owners import OWNERS, encode_owners, list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.replication import REPLICATION, SEEDED
 from dwd.base.settings.keys import Level, Scope
@@ -34,10 +32,8 @@ from dwd.features.backup.core.control_kinds import PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import (
-    KEY_OPTIONS_VERSION,
     NO_QUOTA,
     ChangeIam,
     ControlCommand,
@@ -141,8 +137,6 @@ class Settings:
             message = f"only {which} stands in for MinIO, so the restored policies would have another meaning"
             hint = "restore without --accounts, or into a new cluster with `dwd init --from-backup`"
             raise SafetyRefused("restore.policies_differ", message, hint=hint)
-        if self._dr.meta.version(CONTROL_GROUP) < gates.MINIO_STAND_IN:
-            raise version_needed_error("restoring a store that stands in for MinIO", gates.MINIO_STAND_IN)
         self.notes.append("this store will stand in for MinIO, like the saved one")
         yield SET_MARKER
 
@@ -263,7 +257,7 @@ class Settings:
     def _pass_to_admin(self, saved: SavedBucket, name: str) -> SavedBucket:
         """Adds the document that changes the bucket's owner. Raises SafetyRefused if that is impossible."""
         admins, documents = self._view.list_admin_users(), dict(saved.documents)
-        if not admins or self._dr.meta.version(CONTROL_GROUP) < gates.BUCKET_OWNERS:
+        if not admins:
             message = f"bucket {name} would go to a later user named {saved.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="create a bucket, and name it with --to-bucket")
         self.notes.append(
@@ -364,27 +358,21 @@ class Settings:
     def _restore_bucket_settings(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
         yield from self._plan_settings_change(
-            [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings, name)]
+            [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings)]
         )
 
-    def _filter_restorable(self, settings: Iterable[tuple[str, str]], bucket: str = "") -> Iterator[tuple[str, str]]:
-        """Yields the settings, except those that need a later active version or would disable a compliance framework.
+    def _filter_restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
+        """Yields the settings, except those that would disable a compliance framework.
 
         A recovery drill enables no framework either, because the framework would reject the drill's own requests.
         """
         for name, value in settings:
-            if self._dr.meta.version(CONTROL_GROUP) < find_needed_version(name, value):
-                self.notes.append(
-                    f"the setting {name}={value}{f' of bucket {bucket}' if bucket else ''} is not restored: "
-                    "run `dwctl upgrade finalize`, then set it"
-                )
-            elif name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
+            if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
 
     def _plan_settings_change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
-        change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
         if edits:
-            yield change
+            yield ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row = self._view.user(user.name)
@@ -409,7 +397,6 @@ class Settings:
 
     def _restore_keys(self, user: SavedUser) -> Iterator[ControlCommand]:
         ring = self._dr.ring.for_purpose(access_keys.PURPOSE)
-        is_atomic = self._dr.meta.version(CONTROL_GROUP) >= KEY_OPTIONS_VERSION
         for key in user.keys:
             if self.may_configure(row := self._view.access_key(key.access_key).key):
                 sealed = ring.seal(key.secret, context=access_keys.secret_context(key.access_key))
@@ -417,11 +404,11 @@ class Settings:
                     self.notes.append(f"access key {key.access_key} is restored disabled, because it was revoked")
                 disabled = revoked or key.standing is not Standing.ENABLED
                 create = CreateAccessKey(
-                    access_key=key.access_key, user=user.name, sealed_secret=sealed, disabled=disabled and is_atomic
+                    access_key=key.access_key, user=user.name, sealed_secret=sealed, disabled=disabled
                 )
                 limits = build_edit(Entity.KEY, key.access_key, dict(key.iam))
                 yield ChangeIam(edits=(limits,), key=create) if key.iam else create
-                if disabled and (row.standing is Standing.ENABLED if row else not is_atomic):
+                if disabled and row and row.standing is Standing.ENABLED:
                     yield SetAccessKeyState(access_key=key.access_key, standing=Standing.DISABLED)
 
     def _restore_tokens(self, control: SavedControl) -> Iterator[ControlCommand]:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base import gates
-from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.catalogue.lookup import require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore.core.projection import Measurement, Step
@@ -27,8 +25,6 @@ async def read_speeds(dr: DrContext, repo: str) -> dict[Step, Measurement]:
 
 async def save_speed(dr: DrContext, repo: str, step: Step, measurement: Measurement, fence: Fence) -> None:
     """Stores a measurement, unless it says too little. Raises NotFound."""
-    if dr.meta.version(CONTROL_GROUP) < gates.RESTORE_PACING:
-        return
     if measurement.seconds < SECONDS_MIN or not measurement.work.objects:
         return
     known = (await read_speeds(dr, repo)).get(step)

@@ -18,7 +18,7 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP, BlockId
+from dwd.base.ids import BlockId
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.blocks.batch_reads import read_many
 from dwd.blocks.reader import KNOWN_DOWN
@@ -39,7 +39,7 @@ from dwd.features.backup.restore.version_writer import (
 )
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetObject
-from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX, REPAIR_VERSION, InspectedVersion, SoughtVersion
+from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX, InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.at_rest import encryption_context
 from dwd.regions.replication import payload_codec
@@ -200,7 +200,7 @@ class RestoreVerifier:
                 return back
             what = "has data that differs from the backup"
         except (Corrupt, NotFound, Unavailable) as error:
-            if isinstance(error, Unavailable) and not (error.fields.get(KNOWN_DOWN) and self._may_repair(there)):
+            if isinstance(error, Unavailable) and not (error.fields.get(KNOWN_DOWN) and there.earlier):
                 raise Unavailable(error.code, f"{item} cannot be read back: {error.message}") from error
             what, unreadable = f"cannot be read: {error.message}", True
         (again,) = await self._source.inspect(self._row.name, [sought], whole=True)
@@ -208,16 +208,13 @@ class RestoreVerifier:
             return None
         if again != there:
             raise Unavailable("restore.moved", f"the blocks of {item} were moved while they were being read")
-        if unreadable and self._may_repair(there):
+        if unreadable and there.earlier:
             return await self._repair(item, there)
         raise _make_mismatch_error(item, what)
 
     def _must_rewrite(self, item: Item, actual: InspectedVersion) -> bool:
         """Returns whether a version was asked for by name. A read cannot tell whether it has lost its redundancy."""
-        return bool(item.listed_as and item.saved.blocks) and self._may_repair(actual)
-
-    def _may_repair(self, actual: InspectedVersion) -> bool:
-        return actual.earlier and self._dr.meta.version(CONTROL_GROUP) >= REPAIR_VERSION
+        return bool(item.listed_as and item.saved.blocks) and actual.earlier
 
     async def _repair(self, item: Item, there: InspectedVersion) -> SavedVersion | None:
         """Rewrites a version's data from the backup, and reads it back. The version keeps its current tags and lock."""

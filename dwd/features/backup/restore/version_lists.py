@@ -19,15 +19,12 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NoSpace, NotFound
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import KEY_BYTES_MAX, LIST_PART_BYTES_MAX, LIST_PART_ENTRIES_MAX
 from dwd.base.units import DAY_MS, KIB, MIB, format_bytes
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore.core.spec import KIND, LIST_ID_CHARS, LIST_KIND
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.records import Records
 
 STORED_BYTES_MAX = 64 * MIB
@@ -70,12 +67,6 @@ class _Part:
     stored_unix_ms: int
 
 
-def require_selective_restores(dr: DrContext) -> None:
-    """Raises Conflict until an upgrade is finalized, because earlier releases cannot run such a restore."""
-    if dr.meta.version(CONTROL_GROUP) < gates.SELECTIVE_RESTORES:
-        raise version_needed_error("restoring single versions", gates.SELECTIVE_RESTORES)
-
-
 async def extend_list(
     dr: DrContext, previous: str, versions: Sequence[ListedVersion], ranges: Sequence[ListedRange] = ()
 ) -> str:
@@ -83,7 +74,6 @@ async def extend_list(
 
     Raises InvalidArgument, NotFound, NoSpace or Conflict.
     """
-    require_selective_restores(dr)
     _check_sizes(versions, ranges)
     if previous and (ranges or not versions):
         raise InvalidArgument("restore.list", "only the first part of a list can have ranges, or no versions")

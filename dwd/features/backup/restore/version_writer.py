@@ -19,7 +19,7 @@ from typing import Protocol
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable
-from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
 from dwd.base.units import MIB
 from dwd.base.versions import CURRENT, LATEST, Versioning
@@ -37,7 +37,6 @@ from dwd.meta.core.shard.replication.queries import GetArrived
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.restore.commands import (
-    BUNDLES_VERSION,
     PLACEMENTS_MAX,
     PlaceVersions,
     StageSaved,
@@ -228,8 +227,8 @@ class VersionWriter:
     async def _build_small_placements(self, group: Sequence[Due]) -> list[VersionPlacement]:
         """Fetches the only blocks of small versions together, and stores them in bundles where clients' puts would."""
         dr, placements = self._dr, list[VersionPlacement]()
-        batcher, has_bundles = dr.objects.batcher, dr.meta.version(CONTROL_GROUP) >= BUNDLES_VERSION
-        bundled_bytes_max = batcher.object_bytes_max if batcher and has_bundles else 0
+        batcher = dr.objects.batcher
+        bundled_bytes_max = batcher.object_bytes_max if batcher else 0
 
         async def store(sharing: Sequence[tuple[Due, bytes]]) -> None:
             placements.extend(await self._store_together(sharing))

@@ -17,9 +17,7 @@ from dwd.base.formats.classification import (
     ALL_BUCKETS,
     CLASSIFICATION,
     RECORD_KIND,
-    RECORDS_VERSION,
     UNCLASSIFIED,
-    VERSION,
     Classification,
     DataClass,
     Hold,
@@ -28,7 +26,6 @@ from dwd.base.formats.classification import (
     encode_classification,
 )
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.units import KIB
 from dwd.base.work import collect
@@ -41,7 +38,7 @@ from dwd.meta.records import Records, retry_on_conflict
 from dwd.net.middleware.current import record_audit_change
 from dwd.objects.context import Context, read_current_bucket
 from dwd.objects.core.object_lock import LockRule, encode_rule
-from dwd.objects.documents import read_document, require_control_version, store_document
+from dwd.objects.documents import read_document, store_document
 from dwd.runtime.turns import run_in_steps
 
 ATTEMPTS = 10
@@ -76,7 +73,7 @@ class _Stored:
 class Classifier:
     """Edits classifications. With `preview`, it only reports what would change.
 
-    Any edit may raise NotFound objects.no_such_bucket, or Unavailable while an upgrade is under way.
+    Any edit may raise NotFound objects.no_such_bucket.
     """
 
     def __init__(self, context: Context, *, preview: bool = False) -> None:
@@ -96,7 +93,7 @@ class Classifier:
         deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
         existing = ((name, view.classification(name)) for name in view.buckets_with_document(CLASSIFICATION))
-        return (deleted if self._cluster_supports_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
+        return deleted | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
         """Returns the cluster-wide retentions and legal holds.
@@ -168,16 +165,14 @@ class Classifier:
         return buckets
 
     async def _change(self, buckets: Sequence[str], edit: Edit, *, everywhere: bool = False) -> list[Change]:
-        require_control_version(self._context, VERSION)
         planned = [(await self._plan_change(bucket, edit))[0] for bucket in buckets]
         if everywhere:
             _ = edit(await self.read_cluster_rules())
         if self._preview:
             return planned
-        if self._cluster_supports_records():
-            await self._migrate_cluster_rules()
-            if everywhere:
-                _ = await self._apply_edit(ALL_BUCKETS, edit)
+        await self._migrate_cluster_rules()
+        if everywhere:
+            _ = await self._apply_edit(ALL_BUCKETS, edit)
         return [replace(change, after=await self._apply_edit(change.bucket, edit)) for change in planned]
 
     async def _migrate_cluster_rules(self) -> None:
@@ -240,7 +235,7 @@ class Classifier:
             )
 
     async def _read_stored(self, name: str) -> _Stored:
-        record = await self._records.find(name) if self._cluster_supports_records() else None
+        record = await self._records.find(name)
         if record is not None:
             return _Stored(value=record.value, revision=record.revision)
         if name == ALL_BUCKETS:
@@ -248,9 +243,6 @@ class Classifier:
         row = await read_current_bucket(self._context, name, deadline=self._deadline())
         document = await read_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
         return _Stored(value=decode_classification(document), row=row, document=document)
-
-    def _cluster_supports_records(self) -> bool:
-        return self._context.meta.version(CONTROL_GROUP) >= RECORDS_VERSION
 
     def _deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

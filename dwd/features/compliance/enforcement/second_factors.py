@@ -14,12 +14,10 @@ import secrets
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, NotFound, PermissionDenied, Unavailable
-from dwd.base.ids import CONTROL_GROUP
 from dwd.features.compliance.enforcement.core.totp import SECRET_BYTES, Enrollment, merge_attempts, try_code
 from dwd.features.compliance.enforcement.grant_store import GrantStore
-from dwd.features.compliance.usage import TOTP_RECORDS, TOTP_VERSION
+from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS, SINGLE_SIGN_ON
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.records.commands import ABSENT
@@ -69,8 +67,6 @@ class SecondFactors:
 
     async def begin(self, subject: str) -> bytes:
         """Returns a new secret, which has no effect until it is confirmed. Raises AlreadyExists or Conflict."""
-        if self._meta.version(CONTROL_GROUP) < TOTP_VERSION:
-            raise version_needed_error("a second factor", TOTP_VERSION)
         person = self.name_person(subject)
         if provider := self.find_provider(person):
             hint = "enroll there; an admin can require it with `dwctl oidc sign-on --second-factor`"

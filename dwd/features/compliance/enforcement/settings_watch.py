@@ -11,7 +11,6 @@ from collections.abc import Callable, Collection
 from dataclasses import field, replace
 
 from dwd.base.clock import Clock
-from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.formats.compliance import CheckFinding, CheckId, Scope
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, NodeId, Stamp, hex_id, parse_hex_id
@@ -48,7 +47,7 @@ _ONE = "settings"
 class Drift:
     what: str
     violations: dict[str, CheckFinding] = field(default_factory=dict)
-    """The violations in the node's own configuration, by check. Release 1.1 ignores this field."""
+    """The violations in the node's own configuration, by check."""
 
 
 class SettingsWatch:
@@ -83,8 +82,6 @@ class SettingsWatch:
             expected, _ = self.look()
             if expected and self._meta.leads(CONTROL_GROUP) and expected != self._baselines.read_cached().get(_ONE):
                 await self._baselines.put(_ONE, expected)
-        elif self._meta.version(CONTROL_GROUP) < RECORDS_VERSION:
-            return Progress.IDLE
         # Violations are told before any framework is enabled, so that its first assessment is right.
         own, nothing = hex_id(self._node), Drift(what="")
         reported = next((record.value for record in self._drifts.read_local(view, own)), nothing)
@@ -164,11 +161,11 @@ class SettingsWatch:
     def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
         """Returns whether a per-node or per-bucket setting refers to a node or bucket that no longer exists.
 
-        A bucket of the same name that was created after `changed` counts as a different bucket. From
-        RECORDS_VERSION on, a setting that enables a framework for a bucket never counts as orphaned.
+        A bucket of the same name that was created after `changed` counts as a different bucket. A setting that
+        enables a framework for a bucket never counts as orphaned.
         """
         view, (_, scope) = self._meta.view, split_key(key)
-        if scope.bucket and is_framework_setting(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
+        if scope.bucket and is_framework_setting(key):
             return False
         if scope.bucket:
             row = view.bucket(scope.bucket)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from types import FrameType
 from typing import Any
 
-from dwd.base.errors import DwError, NotFound, VersionRefused
+from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
 from dwd.base.units import MIB
@@ -86,8 +86,6 @@ async def _list_bulk_fallbacks(context: FeatureContext) -> tuple[BulkFallback, .
 async def _ping_and_get_error(context: FeatureContext, row: NodeRow) -> str:
     try:
         await ping(context, row.node)
-    except VersionRefused:  # an earlier daemon, which did answer
-        return ""
     except DwError as error:
         return error.message
     return ""

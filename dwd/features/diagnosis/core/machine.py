@@ -88,8 +88,8 @@ class Machine:
     """The sandbox protections that the node's last SQL worker lacked. This is empty until the first query."""
     bulk_fallbacks: tuple[BulkFallback, ...] = ()
     bulk_sockets_max: int = 0
-    """The most bulk sockets that the node serves. It is 0 if they are off, or if the node's release is 1.3."""
+    """The most bulk sockets that the node serves. It is 0 if they are off."""
     grpc_connections_max: int = 0
-    """The most gRPC connections that the node accepts, or 0 if its release is 1.4 or earlier."""
+    """The most gRPC connections that the node accepts."""
     metadata_bytes: int = 0
     """The size of the databases of the node's shards, or 0 if it is unknown."""

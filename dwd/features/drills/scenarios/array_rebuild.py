@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.errors import Conflict
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import NodeId
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.blocks.healing.core.repair_time import START_SECONDS, Hardware, count_reads_per_write, spread
 from dwd.blocks.healing.trial_rebuild import TrialRebuild, TrialResult
@@ -23,8 +22,6 @@ from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.rows import NodeRow
 from dwd.runtime.clock import SystemRng
 
-VERSION = gates.ARRAY_REBUILD_DRILL
-"""The first cluster version in which every node can run this scenario."""
 SLOWDOWN_MIN = 0.5
 """The fastest that a sample counts as, because the caches of the disks may have served it."""
 FAILURES_NAMED_MAX = 3
@@ -39,8 +36,6 @@ class ArrayRebuild:
     async def outline(self, spec: DrillSpec) -> DrillPlan:
         """Returns the drill's plan. Raises Conflict if there is nothing to decode, or no other node to decode from."""
         meta = self._survey.meta
-        if meta.version(CONTROL_GROUP) < VERSION:
-            raise Conflict("drill.version", "this scenario needs release 1.4", hint="finalize the upgrade first")
         if len(meta.view.topology().nodes) == 1:
             raise Conflict(
                 "drill.one_node",

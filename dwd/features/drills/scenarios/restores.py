@@ -14,7 +14,6 @@ from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.repository.identities import Identity, parse_identity
 from dwd.features.backup.restore.core.spec import parse_at
 from dwd.features.backup.restore.peers import RestorePeers
-from dwd.features.backup.restore.planner import require_samples
 from dwd.features.drills import canaries
 from dwd.features.drills.core.ring import SLOTS, verify_canary_ring
 from dwd.features.drills.core.spec import DrillSpec
@@ -48,7 +47,6 @@ class Restore:
                 hint = "run `dwctl drill canary on`, then wait until some canaries are archived"
                 raise Conflict("drill.no_canaries", "no canaries exist to verify a point-in-time restore", hint=hint)
         if spec.sample:
-            require_samples(self._dr)
             what = f"a random sample of {spec.sample} of {what}"
         does = f"{what} in repository {repo} is restored into a scratch node, using {key}"
         scope = (does, f"the repository is not modified, and {UNTOUCHED}")

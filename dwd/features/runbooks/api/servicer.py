@@ -27,7 +27,7 @@ from dwd.features.runbooks.core.secrecy import mask_secrets, reveal_secrets
 from dwd.features.runbooks.core.templates import as_text
 from dwd.features.runbooks.dry_run import DryRun
 from dwd.features.runbooks.journal import Journal, Run, run_record_name
-from dwd.features.runbooks.library import load, require_compatible_syntax, shipped
+from dwd.features.runbooks.library import load, shipped
 from dwd.features.runbooks.store import RunbookStore
 from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.features.runbooks.watch import read_checks
@@ -203,7 +203,6 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
     async def _prepare_run(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
         source, now = chosen_source(self._inline_stored_source(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
-        require_compatible_syntax(self._runbooks, runbook, {})
         values, secrets = bind_parameters(runbook, dict(request.parameters), dict(request.secrets))
         named = {**self._store.read_local_sources(), **shipped()}
         name = runbook.name if named.get(runbook.name, source) == source else runbook.name + OWN_FILE

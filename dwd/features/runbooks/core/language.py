@@ -31,8 +31,6 @@ DURATION_MS_MAX = 100_000 * DAY_MS
 RESERVED = ("runbook", "order")
 """The arguments of the job `runbook.run` itself, which a runbook cannot use as parameter names."""
 _WORD = re.compile(r"[a-z][a-z0-9_]{0,31}")
-_FORMER_DURATION = re.compile(r"[1-9][0-9]{0,4}(ms|s|m|h|d)")
-"""Matches the only duration syntax that dwd 1.1 can parse."""
 _SHAPES = {str: "a string", int: "an integer", bool: "true or false", list: "a list", dict: "a mapping"}
 _COMMON = ("id", "title", "if", "for_each", "on_failure", "optional")
 _FIELDS: Mapping[Action, tuple[str, ...]] = {
@@ -91,7 +89,6 @@ class _Reader:
         self._ids: list[str] = []
         self._secrets: set[str] = set()
         self._has_scripts = False
-        self._new_spellings: set[int] = set()
 
     def parse_runbook(self, root: Node) -> Runbook:
         fields = self._parse_fields(root, ("name", "summary", "description", "parameters", "steps"))
@@ -113,7 +110,6 @@ class _Reader:
             parameters=parameters,
             steps=steps,
             has_scripts=self._has_scripts,
-            new_spellings=tuple(sorted(self._new_spellings)),
         )
 
     def _parse_parameter(self, name: str, node: Node) -> Parameter:
@@ -313,18 +309,13 @@ class _Reader:
         text = str(fields[key].value)
         with suppress(InvalidArgument):
             if 0 < (ms := int(parse_exact_seconds(text) * 1000)) < DURATION_MS_MAX:
-                if not _FORMER_DURATION.fullmatch(text):
-                    self._new_spellings.add(fields[key].line)
                 return ms
         self._add_problem(fields[key], f"{key} must be a duration such as 30s, 5m, 2h or 1d")
         return 0
 
     def _parse_choice(self, fields: Fields, key: str, default: str, words: Iterable[str]) -> str:
         """Returns the field's canonical spelling among `words`, or its text if none matches."""
-        text = self._get(fields, key, default)
-        if (word := match_spelling(text, words)) != text:
-            self._new_spellings.add(fields[key].line)
-        return word
+        return match_spelling(self._get(fields, key, default), words)
 
     def _parse_fields(self, node: Node, known: Collection[str]) -> Fields:
         if not isinstance(node.value, dict):
@@ -341,7 +332,6 @@ class _Reader:
         if type(fields[key].value) is type(default):
             return fields[key].value
         if isinstance(default, bool) and (truth := parse_boolean(str(fields[key].value))) is not None:
-            self._new_spellings.add(fields[key].line)
             return truth
         self._add_problem(fields[key], f"{key} must be {_SHAPES[type(default)]}")
         return default

@@ -79,8 +79,6 @@ class Runbook:
     parameters: tuple[Parameter, ...]
     steps: tuple[Step, ...]
     has_scripts: bool
-    new_spellings: tuple[int, ...] = ()
-    """The numbers of the lines that write a value in a syntax that dwd 1.1 cannot parse."""
 
 
 class State(StrEnum):

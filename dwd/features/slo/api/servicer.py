@@ -31,7 +31,6 @@ from dwd.features.slo.months import MonthlyReports
 from dwd.features.slo.reader import SloReader
 from dwd.features.slo.rendering import render_report
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.control.slo_counters.table import VERSION
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import slos_pb2 as pb
 from dwd.pb.admin.v1 import slos_pb2_grpc
@@ -117,8 +116,6 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         """Yields notes about counts that have not been collected."""
         meta = self._context.meta
         down = [row.name for row in meta.view.topology().nodes if row.liveness is Liveness.DOWN]
-        if meta.version(CONTROL_GROUP) < VERSION:
-            yield "SLO counts are collected once every node runs a release that supports SLOs."
         if not self._context.host.leader_node(CONTROL_GROUP):
             yield (
                 "The latest counts are missing because this node sees no control group leader. The nodes buffer "

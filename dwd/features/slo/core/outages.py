@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.features.slo.core.spans import Span, subtract
@@ -20,8 +19,6 @@ from dwd.features.slo.core.uptime import JUMP_SECONDS, SAMPLE_SECONDS, Uptime
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX
 
-VERSION = gates.SLO_OUTAGES
-"""The active version from which every node keeps its history. Before it, a gap proves nothing."""
 CONFIRM_SECONDS = 10
 OUTAGES_MAX = 500
 UNKNOWN_MAX = 50
@@ -56,7 +53,7 @@ class OutageLog:
     outages: tuple[Outage, ...] = ()
     unknown: tuple[UnknownTime, ...] = ()
     is_paused: bool = False
-    """Whether the cluster was rolled back to a version below VERSION."""
+    """Set by releases 1.4 and 1.5 after a rollback to 1.3, whose nodes keep no history."""
     latest: int = 0
     """The highest value that `until` had before the clock went back."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Iterable
 
 from dwd.api.admin.rpc.healing import call_with_peer_timeout, list_local_repairs, wanted_repairs
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import NodeId
 from dwd.blocks.healing.repair_log import LIMIT_MAX, RepairState
 from dwd.features.context import FeatureContext
@@ -13,7 +13,6 @@ from dwd.features.sql.core.errors import unreachable_nodes_error
 from dwd.features.sql.core.pages import Row
 from dwd.features.sql.core.ranges import ranges_contain
 from dwd.features.sql.core.scans import Scan
-from dwd.objects.context import upgrade_pending_error
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
@@ -21,8 +20,8 @@ from dwd.pb.admin.v1 import heal_pb2_grpc
 async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
     """Yields each node's repairs in pages.
 
-    Raises Unavailable if a node that matches the filter does not respond. It also raises if a node keeps returning the
-    same page, as earlier releases do.
+    Raises Unavailable if a node that matches the filter does not respond. It also raises if a node's pages do not
+    advance.
     """
     (since, until), nodes = scan.period(), scan.ranges("node")
     state = scan.only("state") if scan.only("state") in {known.value for known in RepairState} else ""
@@ -33,8 +32,9 @@ async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Ite
             repairs = (await _fetch_repairs(context, node.node, node.name, request)).repairs
             # A full page may end among the repairs of one millisecond, so the next page has all of those.
             edge = repairs[-1].at_ms + 1 if len(repairs) == LIMIT_MAX else since
-            if edge >= request.before_ms:  # a daemon of an earlier release gives its first page again and again
-                raise upgrade_pending_error()
+            if edge >= request.before_ms:  # the same page would come again
+                message = f"node {node.name} has more repairs in one millisecond than a page holds"
+                raise Unavailable("sql.node_silent", message, hint="add a condition on the bucket or the state")
             yield [_to_row(repair, node.name) for repair in repairs if edge <= repair.at_ms < request.before_ms]
             request.before_ms = edge
 

@@ -16,7 +16,7 @@ from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.filters import parse_caller_filter
 from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import RUNNING
-from dwd.base.errors import DwError, NotFound, Unavailable, VersionRefused
+from dwd.base.errors import DwError, NotFound, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
@@ -120,7 +120,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
             try:
                 stub = sql_pb2_grpc.SqlStub(context.channels.to(node))
                 answers.append(await call(method(stub), request, seconds=PEER_SECONDS, mutation=False))
-            except (NotFound, VersionRefused):  # it has no such query, or runs a release that has no SQL
+            except NotFound:  # it has no such query
                 return
             except DwError:
                 silent.append(name)

@@ -13,11 +13,11 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
-from dwd.base import gates, subjects
+from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import KIB
@@ -43,7 +43,6 @@ from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.context import Context
 
 KIND = "sql.view"
-OPTIONS_VERSION = gates.SQL_VIEW_OPTIONS
 _WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB
@@ -113,20 +112,8 @@ def new_view(
     )
 
 
-def _to_stored(entry: KeptView) -> KeptView:
-    """Returns the form in which a view is stored. If the view has options, a suffix is added to its format name.
-
-    Release 1.1 does not know the suffixed format, and rejects the view. Without the suffix, after a rollback it would
-    ignore the options and misread the files.
-    """
-    return (
-        replace(entry, view=replace(entry.view, format=entry.view.format + _WITH_OPTIONS))
-        if entry.view.options
-        else entry
-    )
-
-
 def _from_stored(entry: KeptView) -> KeptView:
+    """Removes the suffix that releases up to 1.5 add to the format name of a view with options."""
     view = entry.view
     return replace(entry, view=replace(view, format=view.format.removesuffix(_WITH_OPTIONS))) if view.options else entry
 
@@ -150,11 +137,6 @@ class Views:
 
     async def create(self, view: View, *, replacing: bool, by: str) -> KeptView:
         """Stores a view. Raises AlreadyExists, or InvalidArgument if the views would exceed their limits."""
-        if view.options and self._meta.version(CONTROL_GROUP) < OPTIONS_VERSION:
-            hint = "finalize the upgrade to 1.2, or pass the options to read()"
-            raise Conflict(
-                "meta.version_needed", "some nodes may run a release that does not support view options", hint=hint
-            )
         if len(to_json(view)) > COLUMNS_BYTES_MAX:
             view = replace(view, columns=())
         row = self._meta.view.bucket(_glob(view.pattern).bucket)
@@ -166,7 +148,7 @@ class Views:
             message = f"a cluster can have at most {VIEWS_MAX} views, totaling {VIEWS_BYTES_MAX // KIB} KiB"
             raise InvalidArgument("sql.too_many_views", message, hint="remove a view with `dwctl sql table drop`")
         try:
-            await self._records.put(view.name, _to_stored(created), expected=None if replacing else ABSENT)
+            await self._records.put(view.name, created, expected=None if replacing else ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
                 raise

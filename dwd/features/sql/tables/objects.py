@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, VersionRefused
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.work import Work
 from dwd.features.sql.core.pages import BETWEEN, NULL, join_page
@@ -32,7 +32,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess, load_bucket_access
 from dwd.objects.bucket_listing import list_own_buckets
 from dwd.objects.consistency import begin_listing, require_listable
-from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row, upgrade_pending_error
+from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.encryption import EncryptionMode
 from dwd.runtime.turns import run_in_steps
@@ -145,15 +145,10 @@ class ObjectScan:
             await self._access.check_again(request)
         access = await self._authorize(query.bucket, prefix)
         checks_each_row = access.rules is not None and bool(self._guarded)
-        try:
-            async with self._throttle.take_turn(PAGE_BYTES, query=id(self._access)) as allowed:
-                limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
-                query = replace(
-                    query, facts=self._facts + (_AUTHORIZATION_FACTS if checks_each_row else ()), limit=limit
-                )
-                page, following = await next_page(self._context.meta, query, deadline=self._deadline())
-        except VersionRefused as error:
-            raise upgrade_pending_error() from error
+        async with self._throttle.take_turn(PAGE_BYTES, query=id(self._access)) as allowed:
+            limit = min(query.limit, ROWS_MAX * allowed // PAGE_BYTES)
+            query = replace(query, facts=self._facts + (_AUTHORIZATION_FACTS if checks_each_row else ()), limit=limit)
+            page, following = await next_page(self._context.meta, query, deadline=self._deadline())
         if checks_each_row and page.rows and (refused := await run_in_steps(self._find_denial(access, page))):
             right, key, denial = refused
             try:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, VersionRefused
+from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.base.json_form import to_json
@@ -101,8 +101,6 @@ class ClusterScans:
             try:
                 seconds = max(0.001, deadline - self._clock.monotonic())
                 await ask(AdvisoriesStub(self._channels.to(node)), others[node], seconds)
-            except VersionRefused:
-                silent[others[node]] = "its release does not support this"
             except DwError:
                 silent[others[node]] = "the node is unreachable"
 

@@ -36,7 +36,6 @@ from dwd.net.middleware.request import Interface, Request
 from dwd.node.setup import provisioning
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, CreateJoinTokenRequest
 from dwd.pb.admin.v1.backups_pb2 import RemoveBackupPolicyRequest
-from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.runtime.tasks import Tasks
 from tests.support.fakes.alert_bench import RULE, Bench
 from tests.support.fakes.audit_nodes import audit_nodes, raise_control
@@ -167,15 +166,11 @@ async def test_records_are_bounded_and_failures_displace_nothing_else(node: Node
     assert codes == ["approval.too_long", "approval.required", "approval.too_many"]
 
 
-async def test_delay_is_refused_while_older_regions_would_ignore_it(node: Node, monkeypatch) -> None:
-    async def ask(*_, **__) -> None:
-        raise SafetyRefused(UNKNOWN_METHOD, "")
-
-    regions = (Region(number=1, name="eu"), Region(number=2, name="us"))
+async def test_delay_is_refused_on_a_witness(node: Node, monkeypatch) -> None:
+    regions = (Region(number=1, name="eu", witness=True), Region(number=2, name="us"))
     federation = Federation(own=regions[0], charter=FederationConfig(identity="f", revision=1, regions=regions))
     monkeypatch.setattr(node.meta.view, "federation", lambda: federation)
-    node.context.regions = SimpleNamespace(links=SimpleNamespace(ask=ask))
-    with pytest.raises(DwError, match="not finalized in us"):
+    with pytest.raises(DwError, match="a witness cannot set a delay"):
         await node.set_delay()
 
 

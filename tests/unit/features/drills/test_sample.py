@@ -9,10 +9,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError, SafetyRefused
+from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.ids import ClusterId, job_name
 from dwd.features.backup.catalogue.entries import Depth, Outcome, verification_records
-from dwd.features.backup.restore import planner
 from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.drills import job as frame
@@ -137,9 +136,6 @@ async def test_drill_that_cannot_fit_is_refused_and_names_the_sample(site, monke
     with pytest.raises(SafetyRefused, match="smaller --sample"):
         await plan(sample="50%")
     assert "a random sample of 25%" in (await plan(sample="25%"))[0].lines[0]
-    monkeypatch.setattr(planner, "SAMPLES_VERSION", 1_000)
-    with pytest.raises(Conflict, match="not active yet"):
-        await plan(sample="25%")
 
 
 def test_projection_weighs_versions_and_bytes():

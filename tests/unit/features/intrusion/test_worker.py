@@ -106,9 +106,9 @@ class _Following:
 async def nodes(tmp_path: Path) -> AsyncIterator[Nodes]:
     async with running(tmp_path, 1) as found:
         made = Nodes(found)
-        assert not made.start(leading=True).intrusion.watching
         for version in range(made.meta.version(CONTROL_GROUP) + 1, NEWEST + 1):
             await made.meta.set_version(CONTROL_GROUP, version, deadline=soon())
+        made.start(leading=True)
         made.start(leading=False)
         made.start(leading=False)
         await made.change(CreateAccessKey(access_key="KEYU", user="u", sealed_secret=b""))
@@ -224,15 +224,6 @@ async def test_rehearsal_locks_the_canary_at_once_and_leaves_no_trace(nodes: Nod
     assert not nodes.send(1, "CANARY", canary=True)
     await nodes.work()
     assert (nodes.told, nodes.trail.acts) == (0, [])
-
-
-async def test_lockouts_are_short_only_when_every_node_renews_them(
-    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    assert nodes.monitors[0].policy.has_short_lockouts
-    monkeypatch.setattr(nodes.meta, "version", lambda _group: 20)
-    nodes.follow()
-    assert not nodes.monitors[0].policy.has_short_lockouts
 
 
 async def test_lockout_for_misuse_covers_child_keys_but_one_for_guessing_does_not(tmp_path: Path) -> None:

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import re
-from types import SimpleNamespace
 
 import pytest
 
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.plugins.registry import method_descriptor
 from dwd.base.documents import as_document
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.features.runbooks.core.language import lint, parse
 from dwd.features.runbooks.core.parameters import bind_parameters
 from dwd.features.runbooks.core.secrecy import SECRET_FIELDS
 from dwd.features.runbooks.core.templates import evaluate_expression, render_value
-from dwd.features.runbooks.library import require_compatible_syntax, shipped
+from dwd.features.runbooks.library import shipped
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, Redundancy
 
 VERBS = list_jobs_and_methods()
@@ -128,16 +127,9 @@ def test_every_field_that_sounds_secret_is_treated_so() -> None:
                 assert field.name in SECRET_FIELDS, field.full_name
 
 
-def test_new_spellings_are_read_and_wait_until_no_older_release_can_take_over() -> None:
-    def at(version: int) -> SimpleNamespace:
-        return SimpleNamespace(meta=SimpleNamespace(version=lambda _: version))
-
+def test_durations_and_booleans_have_several_spellings() -> None:
     old, new = (parse(HEAD + one, VERBS) for one in ("- {wait: 90m, optional: true}", "- {wait: 1h30m, optional: Yes}"))
     assert new.steps == old.steps
-    require_compatible_syntax(at(18), old, {})
-    require_compatible_syntax(at(19), new, {})
-    with pytest.raises(Conflict, match="line 4"):
-        require_compatible_syntax(at(18), new, {})
 
 
 def test_secret_is_refused_when_it_is_empty() -> None:

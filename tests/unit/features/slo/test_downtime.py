@@ -8,15 +8,13 @@ import pytest
 
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.features.slo.core.budgets import State, list_downtime_notes
-from dwd.features.slo.core.outages import CONFIRM_SECONDS, VERSION, Outage, OutageLog, UnknownTime
+from dwd.features.slo.core.outages import CONFIRM_SECONDS, Outage, OutageLog, UnknownTime
 from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.report import verdict_of
 from dwd.features.slo.core.uptime import Moment, Uptime
 from dwd.features.slo.months import MonthlyReports, ReportWorker
-from dwd.features.slo.outage_recorder import QUIET_SECONDS, OutageRecorder, open_outage_log
+from dwd.features.slo.outage_recorder import QUIET_SECONDS, RECORD_NAME, OutageRecorder, open_outage_log
 from dwd.features.slo.rendering import format_message_text, render_report
-from dwd.meta.core.migrations.commands import LowerVersion, SetVersion
-from dwd.meta.core.versions import NEWEST
 from tests.support.fakes.meta_nodes import soon
 from tests.unit.features.slo.site import Site, at
 
@@ -179,11 +177,8 @@ async def test_outage_is_recorded_while_it_goes_on_when_the_leader_is_not_ready(
 async def test_time_on_an_earlier_release_is_unknown_instead_of_downtime(site: Site) -> None:
     recording = Recording(site)
     await recording.work_after(0)
-    for version in reversed(range(VERSION - 1, NEWEST)):
-        await site.meta.control(LowerVersion(version=version), deadline=soon())
-    await recording.work_after(2)
-    await recording.work_after(HOUR, has_served=False)
-    await site.meta.control(SetVersion(version=VERSION), deadline=soon())
-    await recording.work_after(2)
+    logs = open_outage_log(site.meta, site.clock)
+    await logs.update(RECORD_NAME, lambda log: replace(log, is_paused=True))  # as after a rollback to 1.3
+    await recording.work_after(HOUR + 4, has_served=False)
     downtime = (await site.standing()).downtime
     assert (downtime.seconds, downtime.unknown_seconds) == (0, HOUR + 4)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
-from dwd.base.errors import Unavailable, VersionRefused
+from dwd.base.errors import Unavailable
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.api.cluster import ClusterScans
 from dwd.features.vulnerabilities.api.messages import decode_scans, scans_message
@@ -17,15 +17,15 @@ from tests.support.fakes.manual_clock import ManualClock
 
 
 async def test_evidence_names_the_nodes_that_did_not_tell() -> None:
-    def refuse(node: int) -> None:
-        raise (Unavailable if node == 2 else VersionRefused)("rpc.failed", "no")
+    def refuse(_node: int) -> None:
+        raise Unavailable("rpc.failed", "no")
 
     channels: Any = SimpleNamespace(to=refuse)
     scans = ClusterScans(LocalScan("n1"), others=lambda: {2: "n2", 3: "n3"}, channels=channels, clock=ManualClock())
     files = {name: json.loads(content) for name, content in (await scans.collect_sbom_and_scans()).items()}
     assert [one["value"] for one in files["sbom.cdx.json"]["metadata"]["properties"]] == [
         "n2 did not report its components: the node is unreachable",
-        "n3 did not report its components: its release does not support this",
+        "n3 did not report its components: the node is unreachable",
     ]
     assert {"aiohttp", "openssl", "python"} <= {one["name"] for one in files["sbom.cdx.json"]["components"]}
     assert [one["verdict"] for one in files["scans.json"]["nodes"]] == ["unknown"] * 3

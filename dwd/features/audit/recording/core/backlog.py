@@ -18,7 +18,6 @@ from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcom
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP
 from dwd.base.units import KIB, MIB
-from dwd.meta.core.audit.commands import VERSION
 
 BATCH_BYTES = 256 * KIB
 """A batch closes when it reaches this size."""
@@ -139,7 +138,7 @@ def make_worker_crash_event(now_ms: int, number: int) -> AuditEvent:
 @frozen
 class RecorderStatus:
     exists: bool = True
-    """Whether the cluster has an audit log. It has none until all nodes run a release that supports it."""
+    """Whether the cluster has an audit log. It has none until its Raft group is created."""
     stalled: bool = False
     """Whether the audit log exists, but has not accepted this node's next batch for some seconds."""
     waiting: int = 0
@@ -153,8 +152,8 @@ def unavailable_error(why: str = "its Raft group is not responding", *, exists: 
     if not exists:
         return Unavailable(
             "audit.unavailable",
-            f"the audit log requires metadata version {VERSION}, which is not active yet",
-            hint="upgrade every node to activate it; see `dwctl raft status`",
+            "the audit log is still being created",
+            hint="try again in a moment; see `dwctl raft status`",
         )
     hint = f"start the missing nodes; `dwctl raft status {AUDIT_GROUP}` lists them"
     return Unavailable("audit.unavailable", f"the audit log is unavailable: {why}", hint=hint)

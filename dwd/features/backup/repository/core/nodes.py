@@ -228,13 +228,3 @@ def partition_of_pages(pages: Sequence[Page]) -> Partition:
         for p in pages
     )
     return Partition(base=tuple(runs), totals=sum_totals(totals))
-
-
-VIRTUAL_PAGE = ".page-"
-"""Stands between the tree's path and the page's number in the path of a virtual page."""
-
-
-def is_virtual_page(path: str) -> bool:
-    """Returns whether the path is that of a page from `build_virtual_tree`."""
-    tree, _, number = path.partition(VIRTUAL_PAGE)
-    return tree.endswith((ROOT, LOG)) and number.isdecimal()

@@ -14,7 +14,7 @@ import asyncio
 import heapq
 import os
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, TypeVar
@@ -23,7 +23,6 @@ from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
 from dwd.runtime.clock import SystemClock
@@ -45,15 +44,12 @@ class DirectoryTarget:
 
     def __init__(self, root: Path, *, is_opened: bool = False) -> None:
         self.root = root
-        self.read_virtual_page: Callable[[str], Awaitable[bytes]] | None = None
         self._opened = is_opened
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
         return await self._call("writing", path, lambda file: _create(file, pieces, self.root / "partial"))
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
-        if self.read_virtual_page and is_virtual_page(path):
-            return (await self.read_virtual_page(path))[offset : offset + length]
 
         def read(file: Path) -> bytes:
             try:
@@ -68,8 +64,6 @@ class DirectoryTarget:
         return stored
 
     async def exists(self, path: str) -> bool:
-        if self.read_virtual_page and is_virtual_page(path):
-            path = path.partition(VIRTUAL_PAGE)[0]
         return await self._call("checking", path, portable.is_file)
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:

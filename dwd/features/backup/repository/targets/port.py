@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Protocol, runtime_checkable
 
 from dwd.base.errors import DwError, NoSpace
@@ -38,13 +38,6 @@ class OverwritingTarget(Protocol):
     async def overwrite(self, path: str, content: bytes) -> None:
         """Replaces a damaged file in one step."""
         ...
-
-
-@runtime_checkable
-class VirtualPageTarget(Protocol):
-    """A target whose `get` and `exists` also serve the virtual pages of `Repository.tree`, which sets the reader."""
-
-    read_virtual_page: Callable[[str], Awaitable[bytes]] | None
 
 
 class Target(Protocol):

@@ -11,7 +11,7 @@ import asyncio
 import hashlib
 import re
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 
@@ -28,7 +28,6 @@ from dwd.base.errors import (
 )
 from dwd.base.units import KIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page
 from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LOCK, StoredFile, Target
 from dwd.objects.bodies import GivenBody
@@ -88,7 +87,6 @@ class S3Target:
     def __init__(self, bucket: HttpBucket, prefix: str) -> None:
         self._bucket = bucket
         self._prefix = f"{prefix.strip('/')}/".lstrip("/")
-        self.read_virtual_page: Callable[[str], Awaitable[bytes]] | None = None
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
         bucket, body, scratch = self._bucket, _Pieces(pieces), f"{self._prefix}partial/"
@@ -118,8 +116,6 @@ class S3Target:
             _ = await self._bucket.insist(lambda: self._bucket.put(key, _Pieces([content])))
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
-        if self.read_virtual_page and is_virtual_page(path):
-            return (await self.read_virtual_page(path))[offset : offset + length]
         wanted = None if (offset, length) == (0, FILE_BYTES_MAX) else ByteRange(start=offset, end=offset + length)
         async with self._request(path) as key:
             try:
@@ -138,8 +134,6 @@ class S3Target:
         return b"".join(pieces)
 
     async def exists(self, path: str) -> bool:
-        if self.read_virtual_page and is_virtual_page(path):
-            path = path.partition(VIRTUAL_PAGE)[0]
         async with self._request(path) as key:
             return await self._bucket.has_key(key)
 

@@ -21,7 +21,7 @@ from dwd.blocks.devices.purges import CLOCK_MARGIN_MS, Purging
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, FindNames, NextDueBundle
+from dwd.meta.core.shard.bundles.commands import FindNames, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX, GcPage, GetCounts
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.bulk_delete.listing import Listing
@@ -38,14 +38,6 @@ TRIES_MAX = 3
 def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
     """Returns the metadata shards that hold the objects of the buckets named in `owners`."""
     return sorted({group for owner in owners for group in listing.meta.holders(owner)})
-
-
-def can_rewrite(listing: Listing, owners: Sequence[str]) -> bool:
-    """Returns whether all shards of the buckets `owners` are at a version that supports `rewrite_bundles`.
-
-    A shard must be able to list the bundles that contain deleted data, and to locate the objects in them.
-    """
-    return all(listing.meta.version(group) >= ERASURE_VERSION for group in shards_of(listing, owners))
 
 
 async def find_original_block_ids(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:

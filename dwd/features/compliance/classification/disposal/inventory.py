@@ -19,7 +19,7 @@ from dwd.base.formats.classification import CLASSIFICATION, Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.features.compliance.classification.disposal.arguments import Disposal
-from dwd.features.compliance.classification.disposal.erasure import can_rewrite, find_original_block_ids
+from dwd.features.compliance.classification.disposal.erasure import find_original_block_ids
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, BlocksAnswer, GetBlocks, GetObject, ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
 from dwd.meta.core.shard.trash.commands import LocateTrashed, TrashEntry
@@ -83,7 +83,7 @@ class Inventory:
     oldest: Stamp | None = None
     """When the oldest version was written."""
     named: bool = False
-    """Whether the shards reported the original ID of every recorded block. They do so from ERASURE_VERSION on."""
+    """Whether the original ID of every recorded block is known. It is not in a disposal that release 1.1 began."""
     bundles_rewritten: bool = False
     copied: int = 0
     """How many recorded blocks and bundle members were still referenced when the bundles were rewritten."""
@@ -211,11 +211,8 @@ class Stock:
     ) -> Inventory:
         locations = await self._locate_blocks(to_delete, queries, room := BLOCKS_MAX - inventory.blocks)
         blocks, owners = sorted(locations.blocks)[:room], sorted(locations.owners)
-        named = can_rewrite(self._listing, owners)
-        names = (
-            sorted(await find_original_block_ids(self._listing, owners, sorted(locations.contents))) if named else []
-        )
-        if named and len(names) < len(locations.contents):
+        names = sorted(await find_original_block_ids(self._listing, owners, sorted(locations.contents)))
+        if len(names) < len(locations.contents):
             raise Busy("disposal.blocks_moved", "blocks were replaced or deleted during the inventory")
         lenders = sorted({*inventory.lenders, *locations.owners} - {self._listing.spec.bucket})
         records, digest = inventory.records, inventory.digest
@@ -235,7 +232,6 @@ class Stock:
             digest=digest,
             blocks=inventory.blocks + len(blocks),
             records=records,
-            named=inventory.named and named,
             sampled=inventory.sampled or len(locations.blocks) > room or len(lenders) > OWNERS_MAX,
             lenders=tuple(lenders[:OWNERS_MAX]),
             remote=inventory.remote + len(locations.remote),

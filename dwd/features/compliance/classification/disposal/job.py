@@ -16,7 +16,7 @@ from functools import partial
 from dwd.base import subjects
 from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
-from dwd.base.formats.classification import VERSION, Classification
+from dwd.base.formats.classification import Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, JobId, Stamp, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
@@ -46,7 +46,6 @@ from dwd.objects.bulk_delete.listing import Listing, Page
 from dwd.objects.bulk_delete.walk import Walk, read_latest_shard_time, wait_for_older_objects
 from dwd.objects.class_retention import classification_of
 from dwd.objects.context import Context, collect_yielding
-from dwd.objects.documents import require_control_version
 from dwd.objects.removed_regions import list_regions_without
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -74,7 +73,6 @@ class DisposalKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         """Plans the disposal. Raises SafetyRefused disposal.held, and the errors of the jobs that empty buckets."""
-        require_control_version(self.objects, VERSION)
         disposal, listing = self._parse_arguments(arguments)
         bucket = await listing.bucket()
         require_bulk_deletable(listing.meta.view, bucket)
@@ -213,20 +211,19 @@ class DisposalKind:
         """
         (_, listing), inventory = self._parse_arguments(job.arguments), await _require_inventory(stock)
         owners = (listing.spec.bucket, *inventory.lenders)
-        rewrites, before = erasure.can_rewrite(listing, owners), None
+        before = None
         while True:
             await erasure.wait_for_block_release(job, listing, owners)
-            copied = await stock.count_referenced_blocks(owners) if rewrites else 0
+            copied = await stock.count_referenced_blocks(owners)
             await listing.meta.refresh_view(deadline=listing.soon())
             if (now := (copied, erasure.shards_of(listing, owners))) == before:
                 break
             before = now
-            if rewrites:
-                await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
+            await erasure.rewrite_bundles(job, listing, self.rewriter, owners)
             await erasure.wait_for_collector(job, listing, owners, self.objects.pins.ask_cluster)
         if inventory.blocks:
             await erasure.wait_for_repairs(job)
-        await stock.keep(replace(inventory, bundles_rewritten=rewrites and inventory.named, copied=copied))
+        await stock.keep(replace(inventory, bundles_rewritten=inventory.named, copied=copied))
 
     async def _purge(self, job: RunningJob, stock: Stock, inventory: Inventory) -> proof.Traces:
         """Makes the devices erase the deleted data, and returns the traces of it that remain.

@@ -16,11 +16,12 @@ from dwd.api.admin.settings.changes import Plan, apply_plan
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.choices import parse_choice
-from dwd.base.errors import Busy, Conflict, DwError, NotFound
+from dwd.base.errors import Busy, DwError, NotFound
 from dwd.base.formats.compliance import CheckId, Framework, Scope
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.proposal import Proposal, Texts
 from dwd.base.units import join_first_few
+from dwd.features.audit.recording.core.backlog import unavailable_error
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
@@ -271,14 +272,10 @@ async def plan(context: FeatureContext, scope: Scope) -> pb.FrameworkPlan:
 
 
 async def enable(context: FeatureContext, scope: Scope, *, by: str, reason: str) -> None:
-    """Enables a framework. Raises NotFound, Busy, and Conflict while some node would not enforce it."""
+    """Enables a framework. Raises NotFound, Busy, and Unavailable until the audit log exists."""
     await _require_bucket(context, scope)
     if not context.meta.has_trail():
-        message, hint = (
-            "at least one node runs a release that cannot enforce frameworks",
-            "run `dwctl node list` to see the versions",
-        )
-        raise Conflict("meta.version_needed", message, hint=hint)
+        raise unavailable_error(exists=False)
     await compliance_context(context).watch.save_baseline()
     reason = reason or f"enable {title_of(scope)}"
     done, _ = await apply_plan(context, partial(_plan_enable, scope), by=by, reason=reason)

@@ -88,8 +88,6 @@ def _explain_bulk_fallback(facts: Facts, node: str, cause: str) -> tuple[str, st
     """Returns a description of the cause, which lies with `node`, and the command to suggest."""
     machine = next((machine for machine in facts.machines if machine.node == node), None)
     limit = f" of {machine.bulk_sockets_max:,}" if machine else ""
-    if cause == "peer-limit" and machine is not None and not machine.bulk_sockets_max:
-        return "its release serves at most 1,024", f"dwctl upgrade status # upgrade {node}"
     show = f"dwctl config show {node}"
     return {
         "port": ("its bulk port cannot be reached", f"{show} # set [rpc] bulk_port, and open it in the firewall"),

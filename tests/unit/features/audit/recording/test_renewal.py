@@ -14,8 +14,7 @@ from dwd.features.audit.recording.bootstrap import Restart
 from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.registry import Anchors
 from dwd.features.audit.retention.full_log import FullLog
-from dwd.meta.core.audit.commands import RENEWAL_VERSION
-from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control
+from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes
 from tests.support.fakes.audit_retention_node import UNUSED, exported
 from tests.support.fakes.meta_nodes import CLOCK
 
@@ -51,14 +50,6 @@ async def test_leader_finishes_a_rotation_that_was_cut_off(tmp_path: Path) -> No
         assert len(await node.reader.roots(1, 9)) == 1
         await node.root_signer.work()
         assert [one.last_root for one in node.reader.former_keys()] == [1]
-
-
-async def test_neither_is_done_while_a_node_of_an_earlier_release_may_run(tmp_path: Path) -> None:
-    async with audit_nodes(tmp_path, 1, founded=False) as (node,):
-        await raise_control([node], RENEWAL_VERSION - 1)
-        for attempt in (node.keys.rotate, Restart(meta=node.node.client, clock=CLOCK).find_group_record):
-            with pytest.raises(Conflict, match="version 19"):
-                await attempt()
 
 
 async def test_restarted_trail_begins_with_the_note_and_is_anchored_from_root_1(tmp_path: Path) -> None:

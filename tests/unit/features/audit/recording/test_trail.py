@@ -17,7 +17,6 @@ from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.recording.ports import AuditReader
 from dwd.meta.core.audit.chunks import join_events
-from dwd.meta.core.audit.commands import VERSION
 from dwd.meta.records import Records
 from tests.support.fakes.audit_nodes import AuditNode, act, audit_nodes, raise_control, settled
 from tests.support.fakes.manual_clock import EPOCH_MS
@@ -183,15 +182,13 @@ async def test_hour_gets_its_root_when_it_is_over_and_an_empty_one_costs_nothing
         assert node.node.client.position(AUDIT_GROUP) == position
 
 
-async def test_trail_begins_at_its_version_with_what_was_noted_before(tmp_path: Path) -> None:
+async def test_trail_begins_with_what_was_noted_before(tmp_path: Path) -> None:
     async with audit_nodes(tmp_path, 1, founded=False) as (node,):
-        await raise_control([node], VERSION - 1)
-        node.recorder.note(act())
-        await node.founder.work()
-        assert not node.recorder.available()
-        with pytest.raises(Unavailable, match="version 17"):
-            await node.reader.head()
         await raise_control([node])
+        node.recorder.note(act())
+        assert not node.recorder.available()
+        with pytest.raises(Unavailable, match="still being created"):
+            await node.reader.head()
         await node.founder.work()
         await until(lambda: not node.recorder.status().waiting)
         assert [record.act for record in await node.reader.read(1, 5)] == [act()]

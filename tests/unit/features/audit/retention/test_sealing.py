@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -253,11 +252,3 @@ async def test_segment_with_a_hold_of_its_own_is_neither_recorded_nor_hidden(tmp
         await kept.settle(2)
         assert not (await kept.archive.fetch_state()).expired
         assert archiver.EXPIRY_ACTION not in {one.action for one in kept.trail.acts}
-
-
-async def test_records_that_a_reader_needs_are_not_trimmed(tmp_path: Path) -> None:
-    async with retention_node(tmp_path) as kept:
-        kept.retention.archiver._needed_from = AsyncMock(return_value=1)
-        await kept.write("ann", "bob")
-        await kept.settle(91)
-        assert (await kept.trail.head()).first == 1

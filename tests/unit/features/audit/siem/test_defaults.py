@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.base.json_form import from_json
 from dwd.features.audit.siem.core import syslog
 from dwd.features.audit.siem.core.sinks import Sink, SinkKind, validate_sink, vendor_port
@@ -42,19 +42,17 @@ def test_port_is_chosen_only_for_https_without_one() -> None:
 def test_sink_of_release_1_1_gets_whole_messages_even_when_it_is_replaced() -> None:
     old, trail = from_json(Sink, b'{"name":"soc","kind":"syslog","endpoint":"tls://logs:6514"}'), MemoryAuditLog()
     trail.note(act(1, after="x" * 20_000))
-    for sink in (old, with_message_size(SYSLOG, old, is_given=False, active_version=19)):
+    for sink in (old, with_message_size(SYSLOG, old, is_given=False)):
         assert b"x" * 20_000 in syslog.encode_frames(sink, trail.records, "prod")
 
 
-@pytest.mark.parametrize(("is_given", "version", "size"), [(False, 19, 8_000), (True, 19, 0), (False, 18, 0)])
-def test_new_sink_has_a_limit_by_default(is_given: bool, version: int, size: int) -> None:
-    assert with_message_size(SYSLOG, None, is_given=is_given, active_version=version).message_bytes_max == size
+@pytest.mark.parametrize(("is_given", "size"), [(False, 8_000), (True, 0)])
+def test_new_sink_has_a_limit_by_default(is_given: bool, size: int) -> None:
+    assert with_message_size(SYSLOG, None, is_given=is_given).message_bytes_max == size
 
 
 def test_size_is_refused_when_it_cannot_be_obeyed() -> None:
     sized = replace(SYSLOG, message_bytes_max=9_000)
-    with pytest.raises(Conflict):
-        with_message_size(sized, None, is_given=True, active_version=18)
     for bad in (replace(sized, message_bytes_max=100), replace(sized, kind=SinkKind.SPLUNK, endpoint="https://h")):
         with pytest.raises(InvalidArgument, match="message size"):
             validate_sink(bad, "token")

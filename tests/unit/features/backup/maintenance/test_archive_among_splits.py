@@ -11,8 +11,9 @@ import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import Stamp
-from dwd.features.backup.capture import archiver, holds, policy_cursors
+from dwd.features.backup.capture import archiver, holds, run_job
 from dwd.features.backup.capture.archiver import Archiver
+from dwd.features.backup.capture.policy_cursors import source_of
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import Policy, gaps, policies
 from dwd.features.backup.core.saved import Scope
@@ -157,7 +158,10 @@ async def test_archive_with_a_stream_for_each_shard_is_replaced_without_a_gap(
     await keep.retain(continuous=True)
     await reshard()
     with monkeypatch.context() as patch:
-        patch.setattr(policy_cursors, "INHERITED_VERSION", 1_000)
+        epoch = keep.parts.meta.view.topology().shard_map.epoch  # release 1.1 tied each source to the shard map
+        patch.setattr(run_job, "source_of", lambda *given: replace(source_of(*given), shard_map_epoch=epoch))
+        for module in (run_job, archiver):
+            patch.setattr(module, "is_source_outdated", lambda _: False)
         await keep.back_up("a")
         await change(keep)
         await keep.ship("c")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.base import gates
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.json_form import to_json
 from dwd.features.backup.capture import control_archiver, flush
@@ -14,7 +13,6 @@ from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.control import snapshot_control
 from dwd.features.backup.core.saved import Scope
-from dwd.features.backup.kinds import KINDS
 from dwd.features.backup.repository.archive import load_control
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.salvage import reader as salvage
@@ -79,11 +77,8 @@ async def test_every_state_is_restored_and_counts_as_saved(archive):
     assert not await drift.find_equal({saved})
 
 
-@pytest.mark.parametrize(
-    ("owner", "name", "value"), [(control_archiver, "WHOLE_BYTES_MAX", 1 << 18), (gates, "CONTROL_CHANGES", 999)]
-)
-async def test_small_store_and_unfinished_upgrade_get_whole_states(archive, monkeypatch, owner, name, value):
-    monkeypatch.setattr(owner, name, value)
+async def test_small_store_gets_whole_states(archive, monkeypatch):
+    monkeypatch.setattr(control_archiver, "WHOLE_BYTES_MAX", 1 << 18)
     archive.shipper = None
     assert [await archive.ship(CreateUser(name=user)) for user in ("ann", "bob")] == [False, False]
 
@@ -163,11 +158,3 @@ async def test_base_is_locked_for_as_long_as_the_changes_to_it(archive, monkeypa
     monkeypatch.setattr(control_archiver.Writer, "_apply_object_lock", lock)
     assert await archive.ship(CreateUser(name="ann"))
     assert {str(file.relative_to(archive.keep.directory)) for file in archive.files()} <= set(locked)
-
-
-async def test_rollback_warns_once_changes_are_archived(archive):
-    (check,) = (check for kind in KINDS for check in kind.rollback_checks)
-    assert await check.find(archive.dr) == []
-    assert await archive.ship(CreateUser(name="ann"))
-    await archive.keep.back_up("b")
-    assert await check.find(archive.dr) == ["p"]

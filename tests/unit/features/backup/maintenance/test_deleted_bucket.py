@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import Stamp, stamp_from_unix_ms
+from dwd.features.backup.capture import deleted_buckets
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import policies
-from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.objects.bodies import GivenBody
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import ObjectHeaders
@@ -89,9 +88,9 @@ async def test_former_leader_reports_no_loss_when_the_key_went_while_it_stalled(
 
 
 @pytest.mark.usefixtures("no_trash")
-async def test_archive_goes_on_when_a_rollback_has_dropped_the_key(keep: Keep) -> None:
+async def test_archive_goes_on_when_the_key_is_gone(keep: Keep) -> None:
     del keep.states[await come_and_go(keep)]
-    await RollbackGuard(AsyncMock(), keep.parts).go_back(AsyncMock(), 18)
+    await deleted_buckets.deleted_keys(keep.parts).records.trim(0)
     await keep.ship("b")
     assert await keep.restorable() == list(keep.states)
     assert "brief/'k'" in (await policy_cursors(keep.parts).find("p")).value.loss.names

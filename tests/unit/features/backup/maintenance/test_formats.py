@@ -1,4 +1,4 @@
-"""A cluster writes format 2 once it cannot roll back, and its jobs look after that format's files."""
+"""A cluster writes format 2, and its jobs look after the files of both formats."""
 
 from __future__ import annotations
 
@@ -9,22 +9,17 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.features.backup.catalogue import lookup
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.repository.core import nodes
-from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from dwd.meta.core.versions import NEWEST
+from tests.support.fakes.format_one import writing_format_one
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
 pytestmark = pytest.mark.slow
 
 
-async def test_only_format_one_is_written_until_the_version_is_active(
-    keep: Keep, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with monkeypatch.context() as patch:
-        patch.setattr(lookup, "FORMAT_2_VERSION", NEWEST + 1)
+async def test_format_one_is_pruned_and_verified_and_the_next_backup_upgrades_it(keep: Keep) -> None:
+    with writing_format_one():
         keep.directory = keep.directory.with_name("older")
         await keep.call("AddRepository", "older", location=str(keep.directory), recipients=[keep.identity.recipient])
         await policies(keep.parts).put("p", replace(keep.policy, repo="older"))
@@ -32,8 +27,8 @@ async def test_only_format_one_is_written_until_the_version_is_active(
             await keep.put(key)
             await keep.put(f"small {key}", os.urandom(500))
             await keep.done("backup.run", policy="p")
-        await keep.done("backup.prune", repo="older")
-        await keep.done("backup.verify", repo="older", depth="content")
+    await keep.done("backup.prune", repo="older")
+    await keep.done("backup.verify", repo="older", depth="content")
     assert {file.read_bytes()[:6] for file in keep.files("") if file.name != "reserve"} == {b"DWDB\0\1"}
     packs = keep.files("packs")
     await keep.done("backup.run", policy="p")
@@ -84,40 +79,5 @@ async def test_verification_repairs_the_index_and_keeps_a_large_backup_from_inhe
     keep.files("packs")[0].unlink()
     assert "(needed by b1); this affects objects such as apples/'a'" in await keep.failed("backup.verify")
     stamp = await keep.back_up()
-    await keep.done("backup.prune", repo="r")
-    assert await keep.restorable() == [stamp]
-
-
-async def check_page_through_target(keep: Keep) -> None:
-    await keep.back_up("a")
-    reader = await keep.reader()
-    (page,), repository = (await reader.tree(await reader.manifest("b1"))).pages, reader.repository
-    stored = await repository.target.get(page.path, 0, 30) + await repository.target.get(page.path, 30)
-    assert decode_page(repository.key.unseal(page.path, stored)) == await repository.rows(page.path)
-    assert await repository.target.exists(page.path)
-
-
-async def test_page_of_a_tree_is_read_from_a_directory(keep: Keep) -> None:
-    await check_page_through_target(keep)
-
-
-@pytest.mark.usefixtures("cloud")
-async def test_page_of_a_tree_is_read_from_s3(keep: Keep) -> None:
-    await check_page_through_target(keep)
-
-
-async def test_backup_is_whole_when_a_program_copied_its_pages_and_packs(keep: Keep) -> None:
-    stamp = await keep.back_up("a", "long" * 100)
-    reader = await keep.reader()
-    tree = await reader.tree(manifest := await reader.manifest("b1"))
-    paths = [*tree.packs, *(page.path for page in tree.pages), manifest.tree]
-    sink = {path: await reader.repository.target.get(path) for path in paths}
-    for folder in ("trees", "pages", "packs", "index"):
-        for file in keep.files(folder):
-            file.unlink()
-    for path, stored in sink.items():
-        (keep.directory / path).write_bytes(stored)
-    assert await keep.restorable() == [stamp]
-    await keep.done("backup.verify", repo="r", depth="content")
     await keep.done("backup.prune", repo="r")
     assert await keep.restorable() == [stamp]

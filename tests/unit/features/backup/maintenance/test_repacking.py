@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,7 +11,6 @@ from dwd.base.errors import Unavailable
 from dwd.features.backup.capture.tree_builder import TreeBuilder
 from dwd.features.backup.repository import repack
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
-from dwd.features.backup.repository.writer import Draft
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
 
@@ -53,18 +51,14 @@ async def test_pack_stays_when_most_of_it_is_needed(keep: Keep) -> None:
     assert keep.files("packs") == packs
 
 
-async def test_pack_is_rewritten_once_when_the_last_tree_gives_no_sizes(
+async def test_pack_is_rewritten_once_when_the_last_run_did_not_repack(
     keep: Keep, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def as_of_old(draft: Draft, *given: Any, **more: Any) -> Any:
-        return replace(await written(draft, *given, **more), pack_bytes=())
 
     async def unchanged(gathering: TreeBuilder) -> Any:
         return gathering._cursor
 
-    written = Draft._write_page
     with monkeypatch.context() as patch:
-        patch.setattr(Draft, "_write_page", as_of_old)
         patch.setattr(TreeBuilder, "repack", unchanged)
         await keep.back_up()
         await keep.put("large", b"")

@@ -26,6 +26,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
 from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship
+from tests.support.fakes.format_one import writing_format_one
 from tests.support.fakes.golden_versions import BASE, LATE, MARKER, RICH
 from tests.support.fakes.lying_target import LyingTarget
 
@@ -34,7 +35,8 @@ GOLDEN = {str(file.relative_to(ROOT)): file.read_bytes() for file in sorted(ROOT
 
 
 async def write_sample(target, scratch):
-    writer = await new_writer(target, scratch, secret=b"k" * 32)
+    with writing_format_one():
+        writer = await new_writer(target, scratch, secret=b"k" * 32)
     for cut in (8, 9, 10):
         await back_up(writer, BASE, cut)
     await replace_with_stub(writer.repository, 2)
@@ -171,8 +173,8 @@ async def test_a_second_cluster_writes_only_when_it_has_taken_over(target, repos
     for refused in (ship(writer, 2, 60), ship(writer, 2, 61), back_up(writer, [], 60)):
         with pytest.raises(SafetyRefused):
             await refused
-    del target.stored["config/0000000002"]
-    with pytest.raises(Corrupt, match="config/0000000002"):
+    del target.stored[second.config.path]
+    with pytest.raises(Corrupt, match=second.config.path):
         await open_writer(repository, CLUSTER)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import random  # noqa: TID251 - contents, not decisions of the daemon
 from collections import Counter
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -27,10 +28,10 @@ from dwd.features.backup.repository.archive import read_segment
 from dwd.features.backup.repository.chain import replace_with_stub
 from dwd.features.backup.repository.core import nodes
 from dwd.features.backup.repository.core.content_root import content_root
-from dwd.features.backup.repository.core.rows import decode_row, split_fields
+from dwd.features.backup.repository.core.rows import split_fields
 from dwd.features.backup.repository.core.run_files import open_section
 from dwd.features.backup.repository.index_files import IndexFiles
-from dwd.features.backup.repository.inventory import check_file, list_needed_files
+from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.protection import check_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repack import repack_tree
@@ -48,6 +49,7 @@ from tests.support.fakes.backup_data import (
     ship,
     version,
 )
+from tests.support.fakes.format_one import writing_format_one
 from tests.support.fakes.lying_target import LyingTarget
 from tests.support.sampling import examples
 
@@ -97,12 +99,11 @@ class Store:
 
     async def open(self):
         self.nodes += 1
-        repository = await open_repository(self.target, IDENTITY, scratch=self.scratch / str(self.nodes))
-        repository.newest_format = self.format
-        return repository
+        return await open_repository(self.target, IDENTITY, scratch=self.scratch / str(self.nodes))
 
     async def writer(self):
-        return await open_writer(await self.open(), CLUSTER)
+        with writing_format_one() if self.format == 1 else nullcontext():
+            return await open_writer(await self.open(), CLUSTER)
 
     async def back_up(self, added=(), removed=(), *, days=1, full=False):
         writer, stamp = await self.writer(), stamp_from_unix_ms((self.day + days) * DAY_MS)
@@ -112,7 +113,8 @@ class Store:
         draft = writer.draft("" if full else self.tree, page_bytes=500)
         await put_blobs(writer, state if full else added)
         await (draft.add(state) if full else draft.apply(changes))
-        manifest = await back_up(writer, [], stamp, tree=await repack_tree(writer, await draft.save(), spend))
+        tree = await draft.save() if self.format == 1 else await repack_tree(writer, await draft.save(), spend)
+        manifest = await back_up(writer, [], stamp, tree=tree)
         assert (manifest.versions, manifest.content_root) == (len(state), content_root(state))
         assert manifest.object_bytes == sum(one.content.size for one in state)
         self.held, self.tree, self.day, self.saved[manifest.number] = held, manifest.tree, self.day + days, state
@@ -180,7 +182,8 @@ def _large(monkeypatch):
 @pytest.fixture
 async def store(tmp_path):
     made = Store(tmp_path)
-    await new_writer(made.target, tmp_path)
+    with writing_format_one():  # the first writer of format 2 upgrades it
+        await new_writer(made.target, tmp_path)
     return made
 
 
@@ -214,7 +217,7 @@ async def test_ranges_are_joined_when_changes_are_saved_between_their_scans(stor
     scanned, trees = sorted((hashed(n, blocks=n % 2) for n in range(120)), key=lambda one: one.name), ["", "", ""]
     held = {one.name: one for one in scanned}
     for start in range(0, 120, 10):
-        store.format = 1 if start < 20 else 2  # the upgrade is finalized during the scan
+        store.format = 1 if start < 20 else 2  # an earlier release began the scan
         writer, part = await store.writer(), scanned[start : start + 10]
         draft, rewritten = writer.draft(trees[start // 40]), version(part[1].name.key, b"new" * 70)
         await put_blobs(writer, part)
@@ -562,27 +565,6 @@ async def test_a_full_backup_stores_blocks_again_when_the_table_of_their_pack_is
     await store.back_up(full=True)
     assert await (await store.open()).list_unusable() == {pack}
     await store.check()
-
-
-@pytest.mark.parametrize("first_format", [1, 2])
-async def test_pages_give_all_versions_when_a_program_for_format_one_reads_them(store, first_format):
-    async def read_pages(tree):
-        return [decode_row(*row) for page in tree.pages for row in await repository.rows(page.path)]
-
-    store.format = first_format
-    await store.back_up([hashed(n, blocks=n % 2) for n in range(80)])
-    store.format = 2
-    manifest, state = await store.back_up([hashed(2, salt=1), hashed(90, 5)], [hashed(4)]), store.saved[2]
-    tree = await Reader(repository := await store.open()).tree(manifest)
-    assert await read_pages(tree) == state
-    assert (sum(page.versions for page in tree.pages), tree.merkle_root) == (len(state), manifest.merkle_root)
-    named = {*tree.packs, manifest.tree, manifest.control, manifest.path}
-    assert named == set(await list_needed_files(repository, manifest))
-    assert await check_file(repository, tree.pages[0].path)
-    assert not await repository.index.index_packs(tree.packs)
-    draft = (await store.writer()).draft(manifest.tree)
-    await draft.apply([change(5, state[0], removed=True)])
-    assert await read_pages(await repository.tree(await draft.save())) == state[1:]
 
 
 async def test_a_full_backup_stores_small_objects_again_when_their_pack_is_damaged(store):

@@ -15,6 +15,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
 from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, put_blobs, version
+from tests.support.fakes.format_one import writing_format_one
 from tests.support.fakes.golden_versions import BASE, LATE, MARKER, RICH
 from tests.support.fakes.lying_target import LyingTarget
 
@@ -26,9 +27,9 @@ STATES = [BASE, [*BASE, *BODIES], [*BASE, *BODIES[:2], LATE, BODIES[2]], [RICH, 
 
 async def write_sample(target, scratch):
     """Writes a backup in format 1, two that add runs to its page, and one that merges them."""
-    writer = await new_writer(target, scratch, secret=b"k" * 32)
+    with writing_format_one():
+        writer = await new_writer(target, scratch, secret=b"k" * 32)
     tree = (await back_up(writer, BASE, 1)).tree
-    writer.repository.newest_format = 2
     writer = await open_writer(writer.repository, CLUSTER)
     await put_blobs(writer, [LATE])
     rounds = [[change(2, one) for one in BODIES], [change(3, LATE)], [change(4, BASE[0], removed=True)]]

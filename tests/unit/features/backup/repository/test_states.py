@@ -65,8 +65,8 @@ async def test_pages_and_archive_equal_a_model_when_changes_are_random(rounds, t
         assert of_key == [one for one in inside if one.name.key == name.key]
         draft = writer.draft(manifest.tree, page_bytes=500)
         await draft.apply(changes)
-        manifest = await back_up(writer, state, stamp, positions={1: position})
-        assert await draft.save() == manifest.tree
+        manifest = await back_up(writer, [], stamp, tree=await draft.save(), positions={1: position})
+        assert await contents(await reader.view(manifest)) == state
         assert manifest.content_root == content_root(reversed(state)) == await view.content_root()
 
 
@@ -75,9 +75,9 @@ async def test_little_is_written_when_little_changed(writer, target):
     stored, target.gets = set(target.stored), []
     second = await back_up(writer, [], 20, tree=first.tree)
     assert set(target.stored) - stored == {second.path}
-    assert not [path for path in target.gets if path.startswith(("pages/", "packs/"))]
+    assert not [path for path in target.gets if path.startswith("packs/")]
     await back_up(writer, [version("k030a", blobs=[b"30"])], 30, tree=first.tree)
-    assert 1 <= len(set(target.below("pages/")) - stored) <= 2 < len(target.below("pages/")) // 4
+    assert 1 <= len(set(target.below("pages/")) - stored) <= 2
     assert len(target.below("packs/")) == 1
 
 

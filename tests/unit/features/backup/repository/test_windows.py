@@ -31,7 +31,7 @@ async def test_packs_are_uploaded_and_checked_side_by_side(writer, monkeypatch) 
     await writer.blobs.flush()
     checks = InFlight(monkeypatch, BlobWriter, "is_usable", after=6, expected=10)
     assert not await BlobWriter(writer.repository, refresh=True).find_missing(BLOBS)
-    assert (uploads.peak, uploads.calls, checks.peak) == (3, len(BLOBS), 10)
+    assert (uploads.peak, uploads.calls, checks.peak) == (3, len(BLOBS) + 2, 10)  # two files of the index
 
 
 async def test_flush_takes_a_pack_over_when_its_upload_fails_or_is_cancelled(writer, monkeypatch) -> None:

@@ -19,13 +19,9 @@ from dwd.base.formats.classification import (
 )
 from dwd.base.ids import JobId
 from dwd.base.versions import Lock, LockMode
-from dwd.features.audit.recording.bootstrap import KEY_KIND, BootstrapState
-from dwd.features.audit.recording.core.queries import FormerKey
-from dwd.features.audit.retention.archive import VAULT_KIND, ArchiveState, Branch
 from dwd.features.backup.restore import attempts
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
-from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.shard.restore.commands import InspectVersions
 from dwd.meta.core.shard.restore.trackers import DELETIONS_ONLY
@@ -220,19 +216,6 @@ async def test_restored_bucket_keeps_a_hold_for_all_buckets_to_itself(site: Site
     await site.back_up()
     await site.restore(bucket="photos", to_bucket="copy")
     assert [(one.name, one.everywhere) for one in site.meta.view.classification("copy").holds] == [("case", False)]
-
-
-async def test_rollback_ends_the_attempts_and_is_refused_for_a_trail_that_1_1_cannot_read(site: Site) -> None:
-    await site.put("k", b"saved")
-    await site.back_up()
-    job, way_back = await failed_restore(site), RollbackGuard(AsyncMock(), site.parts)
-    await way_back.go_back(None, 18)
-    assert not await is_watched(site, job)
-    await site.parts.records(VAULT_KIND, ArchiveState).put("state", ArchiveState(branches=(Branch(name="b", first=1),)))
-    former = (FormerKey(public=bytes(32), retired_ms=1),)
-    await site.parts.records(KEY_KIND, BootstrapState).put("current", BootstrapState(node=1, at_ms=1, former=former))
-    with pytest.raises(SafetyRefused, match=r"rotated key.*new directory"):
-        await way_back.way_back(18)
 
 
 async def test_deletions_stay_known_when_the_last_check_of_a_restore_fails(site: Site, fresh: Site) -> None:

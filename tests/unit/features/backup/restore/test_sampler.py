@@ -80,7 +80,7 @@ async def test_sample_is_spread_and_costs_about_what_it_restores(monkeypatch):
 async def test_sample_of_a_repository_fetches_a_small_part_of_it(tmp_path, monkeypatch):
     monkeypatch.setattr(sampler, "SPREAD_BYTES", 0)
     (tmp_path / "vault").mkdir()
-    writer = await new_writer(DirectoryTarget(tmp_path / "vault"), tmp_path / "scratch", format_number=2)
+    writer = await new_writer(DirectoryTarget(tmp_path / "vault"), tmp_path / "scratch")
     draft = writer.draft("")
     await draft.add([version(f"{number:05}{'-' * 400}", os.urandom(KIB)) for number in range(8_000)])
     usual = {"policy": "all", "scope": EVERYTHING, "hold": 1, "positions": {1: 0}, "control": b"control"}

@@ -42,12 +42,6 @@ async def test_small_blocks_share_requests_bundles_and_reads(site, fresh, monkey
     assert await fresh.rows() == await site.rows()
 
 
-async def test_small_blocks_stay_apart_until_an_upgrade_is_finalized(site, fresh, monkeypatch):
-    await fill(site, dict(list(BODIES.items())[:3]))
-    monkeypatch.setattr(version_writer, "BUNDLES_VERSION", 1_000)
-    assert ((await fresh.restore()).proven, fresh.shelf.writes) == (3, 3)
-
-
 async def test_damage_in_a_bundle_fails_the_proof_and_names_the_key(site, fresh):
     await fill(site, dict(list(BODIES.items())[:3]))
     async with fresh.halted_restore() as job:

@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.units import KIB, MIB
 from dwd.features.backup.pace import Pace
 from dwd.features.backup.restore import attempts, slice_server, spread
@@ -290,14 +290,10 @@ async def test_named_buckets_come_first_and_every_bucket_once(site, new, batches
         assert "(done with zzz, photos)" in lines[0]
 
 
-async def test_bad_order_or_limit_is_refused(new, monkeypatch):
+async def test_bad_order_or_limit_is_refused(new):
     with pytest.raises(NotFound, match="'fotos' is not in the backup") as refusal:
         await new.plan(first="photos,fotos")
     assert "photos" in refusal.value.hint
     for arguments in ({"first": "a,,b"}, {"first": "photos", "bucket": "photos"}, {"bandwidth": "fast"}):
         with pytest.raises(InvalidArgument):
-            await new.plan(**arguments)
-    monkeypatch.setattr(type(new.meta), "version", lambda *_: 21)
-    for arguments in ({"first": "photos"}, {"bandwidth": "1MiB"}):
-        with pytest.raises(DwError, match="requires group version 22"):
             await new.plan(**arguments)

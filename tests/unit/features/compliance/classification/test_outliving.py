@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 from dwd.base.formats.classification import (
     CLASSIFICATION,
@@ -20,6 +21,7 @@ from dwd.features.compliance.classification.classifier import Classifier
 from dwd.features.compliance.classification.core.changes import Selector
 from dwd.features.compliance.enforcement.ended_protections import ACTION, EndedProtections
 from dwd.meta.core.control.commands import SetBucketDocument
+from dwd.meta.records import Records
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
@@ -107,8 +109,10 @@ async def test_each_end_is_in_the_audit_trail_once(node: ObjectNode) -> None:
     ]
 
 
-async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
+async def test_rules_that_version_18_stored_only_in_buckets_come_over_whole(tmp_path: Path, monkeypatch) -> None:
     async with object_node(tmp_path, version=RECORDS_VERSION - 1) as node:
+        put = Records.put
+        monkeypatch.setattr(Records, "put", AsyncMock())  # release 1.1 wrote no records of classes
         for bucket in ("bkt", "brief"):
             await classified(node, bucket)
         await hold(node, "phi")
@@ -117,6 +121,7 @@ async def test_what_version_18_kept_comes_over_whole(tmp_path: Path) -> None:
         await setting(node, "compliance.soc2@bucket/bkt")
         before = await Classifier(node.context).read_classifications()
         assert not node.meta.view.has_records("classes")
+        monkeypatch.setattr(Records, "put", put)
         await node.meta.set_version(CONTROL_GROUP, RECORDS_VERSION, deadline=soon())
         await make_again(node)
         assert await Classifier(node.context).read_classifications() == before

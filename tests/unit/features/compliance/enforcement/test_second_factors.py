@@ -8,10 +8,9 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import AlreadyExists, Busy, Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import AlreadyExists, Busy, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.features.compliance.enforcement.core.grants import Holder
 from dwd.features.compliance.enforcement.core.totp import Enrollment, build_generator, try_code
-from dwd.features.compliance.kinds import KINDS
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.rows import TokenRole
 from dwd.net.middleware.request import Effect, Interface
@@ -62,7 +61,7 @@ def test_code_of_the_rfc_is_accepted_within_one_step() -> None:
             attempt(malformed, 0)
 
 
-async def test_enrollment_counts_only_once_confirmed(clinic: Clinic, monkeypatch) -> None:
+async def test_enrollment_counts_only_once_confirmed(clinic: Clinic) -> None:
     secret = await clinic.factors.begin(OPERATOR)
     assert await find_error(clinic.factors.confirm(OPERATOR, read_code(clinic, secret, 300))) == "totp.wrong"
     assert not clinic.sessions.is_enrolled(OPERATOR)
@@ -71,14 +70,10 @@ async def test_enrollment_counts_only_once_confirmed(clinic: Clinic, monkeypatch
     with pytest.raises(NotFound):
         await clinic.factors.confirm(OPERATOR, read_code(clinic, secret))
     await enroll(clinic)
-    assert [await check.find(clinic) for kind in KINDS for check in kind.rollback_checks] == [[OPERATOR]]
     with pytest.raises(AlreadyExists):
         await clinic.factors.begin(OPERATOR)
     await clinic.factors.remove(OPERATOR)
     assert not await admit(clinic)
-    monkeypatch.setattr(clinic.meta, "version", lambda _: 20)
-    with pytest.raises(Conflict):
-        await clinic.factors.begin(OPERATOR)
 
 
 @pytest.mark.parametrize("has_framework", [False, True])

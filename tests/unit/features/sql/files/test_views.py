@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import View
-from dwd.features.sql.core.formats import parse_format
 from dwd.features.sql.core.view_options import option_text
 from dwd.features.sql.files import views as module
 from dwd.features.sql.files.views import Views, new_view
@@ -120,7 +120,7 @@ async def test_columns_are_hidden_when_some_object_may_be_denied(lake: Lake) -> 
     assert await views.list_unreadable(user("ann"), hidden) == ["json"]
 
 
-async def test_view_keeps_its_options_in_a_form_that_older_releases_refuse(lake, monkeypatch):
+async def test_view_keeps_its_options_also_in_the_form_of_release_1_5(lake):
     typed = {"Delim": ";", "header": "False", "skip": "2", "nullstr": "-999", "quote": "'", "names": "[no, 'it''s']"}
     made = new_view("a", "bkt/*.csv", "", "", taken=(), options=typed | {"types": "{'z': 'DATE', 'a':'DECIMAL(9,2)'}"})
     assert dict(made.options) == {
@@ -137,11 +137,9 @@ async def test_view_keeps_its_options_in_a_form_that_older_releases_refuse(lake,
     views = Views(lake.node.meta, lake.node.context, CLOCK)
     await views.create(made, replacing=False, by="op")
     assert await views.list_visible(OWNER, lambda _: True) == ((await views.find("a")).view,) == (made,)
-    stored = await Records(module.KIND, module.KeptView, meta=lake.node.meta, clock=CLOCK).find("a")
-    assert parse_format(stored.value.view.format) is None
-    monkeypatch.setattr(lake.node.meta, "version", lambda _: 18)
-    with pytest.raises(Conflict, match="version_needed"):
-        await views.create(made, replacing=True, by="op")
+    suffixed = replace(await views.find("a"), view=replace(made, format=f"{made.format} with options"))
+    await Records(module.KIND, module.KeptView, meta=lake.node.meta, clock=CLOCK).put("a", suffixed)
+    assert (await views.find("a")).view == made
 
 
 @pytest.mark.parametrize(

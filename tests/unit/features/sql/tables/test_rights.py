@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.context import OPERATOR
-from dwd.base.errors import Busy, DwError, PermissionDenied, Unavailable, VersionRefused
+from dwd.base.errors import Busy, DwError, PermissionDenied
 from dwd.features.sql.core.pages import BETWEEN, NULL, split_page
 from dwd.features.sql.core.ranges import prefix_range
 from dwd.features.sql.core.scans import Scan, encode_scan
@@ -197,18 +197,6 @@ async def test_roles_decide_tables_and_columns(bench: Bench) -> None:
         with pytest.raises(PermissionDenied, match="is not allowed to read the table audit"):
             await bench.cells(role, Scan(table="audit", columns=("who",)))
         assert (bench.seen[-1].effect, bench.seen[-1].refused) == (Effect.INSPECT, True)
-
-
-async def test_scan_says_that_an_upgrade_is_under_way_when_an_earlier_daemon_has_to_answer(
-    bench: Bench, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def unknown(*_: object, **__: object) -> None:
-        raise VersionRefused("meta.unknown_kind", "this daemon does not support this type of question")
-
-    monkeypatch.setattr(bench.node.meta, "read_group", unknown)
-
-    with pytest.raises(Unavailable, match="until the cluster upgrade is complete"):
-        await bench.cells(OWNER, of_objects())
 
 
 @pytest.mark.parametrize("effect", [Effect.LIST, Effect.READ])

@@ -146,9 +146,8 @@ async def test_ledger_gives_each_repair_once_when_pages_end_inside_a_millisecond
             range(19, -1, -1)
         )
 
-        knows_no_pages = repair_history.wanted_repairs
-        monkeypatch.setattr(repair_history, "wanted_repairs", lambda asked: replace(knows_no_pages(asked), before_ms=0))
-        with pytest.raises(Unavailable, match="until the cluster upgrade is complete"):
+        monkeypatch.setattr(repair_history, "LIMIT_MAX", 2)
+        with pytest.raises(Unavailable, match="more repairs in one millisecond"):
             await every(repair_history.repair_rows(context, scan))
 
 
