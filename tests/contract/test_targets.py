@@ -8,6 +8,7 @@ import pytest
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.ids import stamp_from_unix_ms
+from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.targets import directory
@@ -81,11 +82,16 @@ async def test_files_are_locked_when_the_bucket_has_object_lock(tmp_path, monkey
             assert [one async for one in plain.files()] == []
         async with on_s3(running, monkeypatch, "bkt", {"x-amz-bucket-object-lock-enabled": "true"}) as locked:
             writer, now = await new_writer(locked, tmp_path, lock_days=1), SystemClock().unix_ms()
-            for cut in (now, now - 5000, now - 10**9):  # a shorter retention, and one that is over, are no errors
+            manifests = [  # a shorter retention, and one that is over, are no errors
                 await back_up(writer, [version("a", blobs=[b"1"])], stamp_from_unix_ms(cut))
+                for cut in (now, now - 5000, now - 10**9)
+            ]
+            needed = {writer.repository.config.path}
+            for manifest in manifests[:2]:
+                needed.update(await list_needed_files(writer.repository, manifest))
             async for file in locked.files():
                 answer = await running.call("GET", f"/bkt/backups/{file.path}?retention")
-                assert (b"COMPLIANCE" in answer.body) == (file.path != "manifests/0000000003")
+                assert (b"COMPLIANCE" in answer.body) == (file.path in needed), file.path
             for held, status in ((True, b">ON<"), (False, b">OFF<")):
                 await locked.hold("manifests/0000000003", held=held)
                 assert status in (await running.call("GET", "/bkt/backups/manifests/0000000003?legal-hold")).body

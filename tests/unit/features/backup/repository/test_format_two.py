@@ -292,6 +292,23 @@ async def test_a_full_backup_stores_no_data_again_when_an_earlier_backup_has_it(
     await store.check()
 
 
+@pytest.mark.parametrize("ranges", [1, 2])
+async def test_backup_is_committed_when_its_whole_scan_was_saved_in_format_one(store, ranges):
+    state, trees = sorted((hashed(n, blocks=n % 2) for n in range(20)), key=lambda one: one.name), []
+    store.format = 1
+    for part in (state[:10], state[10:]) if ranges == 2 else (state,):
+        await put_blobs(writer := await store.writer(), part)
+        await (draft := writer.draft()).add(part)
+        trees.append(await draft.save())
+    store.format = 2
+    writer = await store.writer()
+    tree = await writer.join(trees) if ranges == 2 else trees[0]
+    manifest = await writer.commit(tree, policy="all", scope=Scope(), hold=1, cut=10, positions={}, control=b"control")
+    assert manifest.tree.endswith(nodes.ROOT)
+    assert await contents(await store.view(1)) == state
+    assert not (await store.scan()).findings
+
+
 async def test_packs_of_format_one_are_kept_when_its_tree_is_continued(store):
     store.format = 1
     await store.back_up([hashed(n, blocks=n % 2) for n in range(200)])
