@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import field
 from enum import IntEnum
 
-from dwd.base import gates
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.failovers import Failover, FailoverKind, Outcome
 from dwd.base.frozen import frozen
@@ -14,8 +13,6 @@ from dwd.base.ids import RegionId
 from dwd.base.strong_buckets import Pact
 
 REGION_CLOSED = "geo.region_closed"
-LAG_LIMIT_VERSION = gates.FAILOVER_LAG_LIMIT
-"""The active version that every region needs while `FederationConfig.auto_failover_lag_seconds_max` is set."""
 
 
 class RegionState(IntEnum):

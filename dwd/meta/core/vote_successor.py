@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import GroupId
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.membership import compute_target_members
 from dwd.raft.core.types import Configuration, Member
@@ -26,9 +25,3 @@ def find_vote_successor(topology: Topology, group: GroupId, present: Configurati
             if wanted.voting_nodes == (member.node,):
                 return member
     return None
-
-
-def can_hand_over_votes(topology: Topology, node: NodeId) -> bool:
-    """Returns whether the node's release can hand a vote to its mirror. Any release can take one."""
-    row = topology.node(node)
-    return row is not None and row.version_newest >= gates.VOTE_HANDOVER

@@ -15,8 +15,8 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Region
 from dwd.meta.client import MetaClient
+from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.regions.failover.messages import ActiveVersion, AskActiveVersion, Probe
-from dwd.regions.membership.admission import PEER_VERSION_MIN
 from dwd.regions.membership.messages import Ballot, Greeting
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Links, R
 
@@ -75,8 +75,8 @@ class VersionedLinks:
                 raise
             else:
                 return last.is_outdated
-        self._remember(region, is_outdated=version < PEER_VERSION_MIN)
-        return version < PEER_VERSION_MIN
+        self._remember(region, is_outdated=version < OLDEST_SERVED)
+        return version < OLDEST_SERVED
 
     def _remember(self, region: Region, *, is_outdated: bool) -> None:
         seconds = OUTDATED_SECONDS if is_outdated else SUPPORTED_SECONDS

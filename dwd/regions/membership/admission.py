@@ -14,7 +14,6 @@ from functools import lru_cache
 from dwd.base.errors import PermissionDenied, Unauthenticated, Unavailable
 from dwd.base.ids import ClusterId
 from dwd.base.regions import Federation, Region, RegionState
-from dwd.base.releases import SERIES
 from dwd.net.pki.peers import Peer, PeerKind, parse_identity
 from dwd.net.pki.trust import find_issuer
 from dwd.regions.membership.ports import Audience
@@ -24,8 +23,6 @@ APPLY = f"/{SERVICE}/ApplicationAsMinio"
 """The method with which this cluster joins a federation. Releases before 1.5 lack it, and so cannot admit it."""
 JOIN_METHODS = (APPLY, f"/{SERVICE}/Application", f"/{SERVICE}/ApplicationWithIam")
 """The methods with which a cluster may ask to join. Release 1.5 uses all three, and they mean the same here."""
-PEER_VERSION_MIN = next(series.version for series in SERIES if series.name == "1.5")
-"""The lowest active version of a cluster that may join, and of a region that this one replicates with."""
 CERTIFICATES_KEPT_MAX = 4_096
 
 

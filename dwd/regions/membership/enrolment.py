@@ -16,11 +16,11 @@ from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
 from dwd.objects.iam.stand_in import stands_in_for_minio
-from dwd.regions.membership.admission import PEER_VERSION_MIN
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
@@ -95,7 +95,7 @@ class Enrolment:
         check_cluster_id(application.cluster)
         parse_ca_bundle(application.authorities.encode())
         charter = (await self.paxos.read_federation(deadline=deadline)).charter
-        if application.version < PEER_VERSION_MIN:
+        if application.version < OLDEST_SERVED:
             raise _make_outdated_error("the joining cluster")
         if application.as_minio != stands_in_for_minio(self.meta.view):
             raise _make_other_meaning_error(application)

@@ -22,7 +22,6 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.region_loss import LossReport
 from dwd.regions.failover.core.trial_results import describe_age
-from dwd.regions.failover.lag_limit import require_lag_limit_support
 from dwd.regions.failover.readiness import Readiness, ReadinessMonitor
 from dwd.regions.failover.waivers import override_catch_up, waive_refused_changes
 
@@ -67,17 +66,12 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
-        regions, deadline = self._context.regions, self._context.deadline()
-
         def amend(config: FederationConfig) -> FederationConfig:
             if request.HasField("max_lag_seconds"):
                 config = transitions.set_lag_limit(config, request.max_lag_seconds)
             return transitions.set_auto_failover(config, request.after_seconds)
 
-        federation = await regions.paxos.read_federation(deadline=deadline)
-        if request.max_lag_seconds and not federation.charter.auto_failover_lag_seconds_max:
-            await require_lag_limit_support(self._context.meta, regions.links, federation, deadline=deadline)
-        return await self._describe_auto_failover(await regions.failover.change_config(amend))
+        return await self._describe_auto_failover(await self._context.regions.failover.change_config(amend))
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         """Lets a draining region accept writes again.

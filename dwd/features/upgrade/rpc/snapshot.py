@@ -15,7 +15,7 @@ from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, N
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeRow
-from dwd.meta.core.vote_successor import can_hand_over_votes, find_vote_successor
+from dwd.meta.core.vote_successor import find_vote_successor
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -106,7 +106,7 @@ def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices
 def _find_successor(topology: Topology, group: pb.GroupInfo) -> str:
     """Returns the name of the mirror that is in sync and may take the only voter's vote, or an empty string."""
     in_sync = {parse_hex_id(member.node) for member in group.members if member.in_sync}
-    if not in_sync or not can_hand_over_votes(topology, NodeId(parse_hex_id(group.leader))):
+    if not in_sync:
         return ""
     mirror = find_vote_successor(topology, GroupId(group.group), decode_members(group))
     return node_name(topology, mirror.node) if mirror is not None and mirror.node in in_sync else ""
