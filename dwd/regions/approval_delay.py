@@ -6,7 +6,6 @@ stores the delays of the others, so cutting a link does not lift them.
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json
 from dwd.base.settings.declaration import Setting
@@ -14,8 +13,6 @@ from dwd.base.settings.kinds import Duration, OrWord
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.view import ControlView
 
-APPROVALS_VERSION = gates.APPROVAL_DELAY
-"""The active version that every region needs while a delay is set."""
 DELAY_SECONDS_MAX = 30 * DAY_SECONDS
 PEER_DELAYS = "approval.delay"
 

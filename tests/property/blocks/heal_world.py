@@ -23,8 +23,8 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import DeadlineExceeded, DwError, NotFound, Unavailable, VersionRefused
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, stamp_from_unix_ms
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
-from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment, WantedFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head, decode_keys
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.gc import GcOptions, GcWorker
 from dwd.blocks.healing.orphans import OrphanWorker
@@ -45,6 +45,7 @@ from dwd.meta.core.shard.queries import BlockPage, FindBlocks, GcPage, GetCounts
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import run_all
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from tests.support.fakes.manual_clock import ManualClock
@@ -419,6 +420,28 @@ class SimFragments:
 
         found: Fetched = await self._world.wire.send(work)
         return found
+
+    async def get_many(
+        self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> list[Fetched | None]:
+        """Leaves every fragment to `get`, so that the reads interleave with everything else."""
+        return [None] * len(wanted)
+
+    async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
+        async def put_one(fragment: PutFragment) -> DwError | None:
+            try:
+                await self.put(fragment, deadline=deadline)
+            except DwError as error:
+                return error
+            return None
+
+        return await run_all([put_one(fragment) for fragment in fragments])
+
+    async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> list[FragmentKey]:
+        absent: list[FragmentKey] = await self._world.wire.send(
+            lambda: [key for key in decode_keys(keys) if key not in _reach(self._world, device).held]
+        )
+        return absent
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         def work() -> None:

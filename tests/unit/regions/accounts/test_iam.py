@@ -125,6 +125,7 @@ async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tm
         return object_node(root, version=18 if root.name == "us" else 19, **options)
 
     monkeypatch.setattr("tests.support.fakes.regions.object_node", node)
+    monkeypatch.setattr("dwd.node.regions.OLDEST_SERVED", 18)  # builds the state that an old release has left
     monkeypatch.setattr("dwd.regions.accounts.receiver.AccountReceiver._reapply_protections", AsyncMock())
     async with (
         federation(tmp_path, "eu", "us") as both,

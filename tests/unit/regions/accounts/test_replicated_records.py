@@ -99,7 +99,8 @@ async def test_concurrent_writes_and_deletions_end_alike_in_both_regions(tmp_pat
 
 
 @pytest.mark.usefixtures("_old_us")
-async def test_region_that_finalizes_later_fetches_the_records_and_their_secrets(tmp_path):
+async def test_region_that_finalizes_later_fetches_the_records_and_their_secrets(tmp_path, monkeypatch):
+    monkeypatch.setattr("dwd.node.regions.OLDEST_SERVED", OLD)  # builds the state that release 1.4 has left
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = (site.node for site in world.sites)
         await writer(LATEST, eu).put(DEFAULT, Letters("a"), secret=b"secret")

@@ -452,7 +452,7 @@ def test_region_of_an_earlier_version_stores_no_replacement(tmp_path: Path) -> N
         await settled(eu, us)
         assert [len(one.rows("SELECT 1 FROM entries WHERE history LIKE '%.lost%'")) for one in (eu, us)] == [1, 0]
 
-    with patch("tests.sim.regions.site.NEWEST", 18):
+    with patch("tests.sim.regions.site.NEWEST", 18), patch("dwd.node.regions.OLDEST_SERVED", 18):
         in_two_regions(scenario)(tmp_path)
 
 
