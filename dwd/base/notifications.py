@@ -23,10 +23,7 @@ from dwd.base.frozen import frozen
 KIND = "notification"
 """The name under which a bucket's notification rules are stored among its other configurations."""
 OUTBOX_VERSION = gates.NOTIFICATION_OUTBOX
-"""The first cluster-wide format version (active version) at which metadata shards record every notification event.
-
-At earlier versions, notifications are derived from the change feed, which is a shard's log of changed objects.
-"""
+"""The first cluster-wide format version (active version) at which metadata shards record every notification event."""
 MINIO_WEBHOOK = "webhook:minio"
 """The access key ID that marks a remote as a receiver of MinIO's events. Its secret is the bearer token.
 

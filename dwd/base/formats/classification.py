@@ -23,8 +23,6 @@ from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
 """The name under which a bucket's classification is stored among its other configurations."""
-VERSION = gates.CLASSIFICATION
-"""The first cluster-wide format version (active version) at which every node enforces classifications."""
 RECORDS_VERSION = gates.CLASSIFICATION_RECORDS
 """The first active version at which a bucket's classification and compliance frameworks are kept after its deletion.
 

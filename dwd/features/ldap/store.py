@@ -47,8 +47,6 @@ class RegionalGroups:
     moves: dict[str, str] = field(default_factory=dict)
     """The last known DNs of the groups that were moved or renamed, by `compute_dn_key`."""
     incomplete: frozenset[str] = frozenset()
-    displaced: frozenset[str] = frozenset()
-    """The keys of the bound DNs at which their group is no longer found."""
 
 
 IDENTITIES = RecordKind(
@@ -144,9 +142,6 @@ class LdapStore:
         seen = {compute_dn_key(dn): group for dn, group in survey.groups.items()}
         ids = {key: group.id for key, group in seen.items() if group.id}
         forced = {key: ids.get(key, "") for key in map(compute_dn_key, overwrite) if key in seen}
-        displaced = frozenset(
-            key for key, group in seen.items() if group.has_moved or (key in config.group_ids and not group.dn)
-        )
 
         def update_shared(old: Identities | None) -> Identities:
             old = old or Identities()
@@ -160,7 +155,6 @@ class LdapStore:
                 role_ids=_keep_mapped(ids | old.role_ids | forced, roles),
                 moves=dict(sorted(_keep_mapped(moves, (*grants, *roles)).items())[:MOVES_MAX]),
                 incomplete=old.incomplete if survey.incomplete is None else survey.incomplete,
-                displaced=displaced if seen else old.displaced,
             )
 
         if update_shared(shared := self._read_identities()) != shared:

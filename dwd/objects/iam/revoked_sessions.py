@@ -12,7 +12,6 @@ from dwd.base.errors import Busy
 from dwd.base.frozen import frozen
 from dwd.base.units import HOUR_SECONDS
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.rows import Standing
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.meta.replicated.release_1_4 import SessionAttributes
 from dwd.meta.view import ControlView
@@ -82,12 +81,6 @@ def is_session_revoked(view: ControlView, session: Session) -> bool:
     """Returns whether the OIDC identity of a session has revoked it."""
     identity, stored = _hash_identity(session), REVOCATIONS.find(view, DEFAULT) or Revocations()
     return any(entry.identity == identity and session.issued_unix_ms <= entry.until_unix_ms for entry in stored.entries)
-
-
-def list_keys_of_revoked_sessions(view: ControlView, now_ms: int) -> list[str]:
-    """Returns the sealing keys with which release 1.3 would still accept revoked sessions."""
-    keys = {key for entry in _select_recent(REVOCATIONS.find(view, DEFAULT), now_ms) for key in entry.keys}
-    return sorted(key for key in keys if (row := view.access_key(key).key) and row.standing is Standing.ENABLED)
 
 
 def _select_recent(stored: Revocations | None, now_ms: int) -> list[Revocation]:

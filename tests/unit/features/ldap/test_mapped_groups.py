@@ -11,7 +11,6 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.groups import compute_dn_key
-from dwd.features.ldap.kinds import KINDS
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
 from dwd.features.ldap.sign_in import LdapSignIn
@@ -168,21 +167,6 @@ async def test_sign_in_before_the_next_check_lifts_only_a_deny_that_has_ended(sl
         slapd.modify(f"cn=barred,{base}", "replace", "member", member)
         user = (await LdapSignIn(context).authenticate("ann", WORD, "127.0.0.1")).user
         assert (Entity.POLICY.reference("deny") in context.meta.view.iam_attributes(Entity.USER, user)) == is_denied
-
-
-async def list_rollback_obstacles(context) -> list[str]:
-    return [name for check in KINDS[0].rollback_checks for name in await check.find(context)]
-
-
-async def test_rollback_waits_until_a_moved_group_is_mapped_anew(slapd: Slapd, context) -> None:
-    await (store := LdapStore(context)).save(configure(slapd).settings, LOOKUP_WORD)
-    await store.bind_groups(await look_up(store.require(), DirectoryReader.survey_groups))
-    assert await list_rollback_obstacles(context) == []
-    slapd.apply(f"dn: {STAFF}\nchangetype: modrdn\nnewrdn: cn=crew\ndeleteoldrdn: 1\n")
-    await store.bind_groups(await look_up(store.require(), DirectoryReader.survey_groups))
-    assert await list_rollback_obstacles(context) == [STAFF]
-    await store.save(configure(slapd, group_dn("crew")).settings, LOOKUP_WORD)
-    assert await list_rollback_obstacles(context) == []
 
 
 async def test_members_that_are_too_many_to_examine_are_reported(slapd: Slapd) -> None:

@@ -27,7 +27,6 @@ TAG_MARK = "="
 """Precedes a tag's value, because an attribute cannot be empty."""
 PARENT = "parent"
 """The attribute of a child key. Its value is GENERATION:ID of the parent, because an ID can get another secret."""
-AFFECT_ACCESS = (IAM_API, INLINE, TAG, PATH, ANY_USER, PARENT)
 
 
 def select_prefixed(attributes: Attributes, prefix: str) -> dict[str, str]:

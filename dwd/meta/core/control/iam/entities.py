@@ -26,7 +26,6 @@ VERSION = gates.IAM
 CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "no-new-buckets"
 ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
-MINIO_USER_VERSION = gates.MINIO_COMPATIBILITY
 MINIO_USER = "minio-compatible"
 YES = "yes"
 DIGEST_KEY_PREFIX = "deleted/key/"
@@ -36,7 +35,6 @@ STS_USER = "_sts"
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
 Attributes = Mapping[str, str]
 
-LDAP_VERSION = gates.LDAP
 LDAP_USER, LDAP_KEY, LDAP_SETTINGS = "_ldap", "ldap/lookup", "ldap-settings"
 """The internal user, its key whose secret is the lookup account's password, and that key's attribute."""
 INTERNAL_USERS = frozenset({STS_USER, LDAP_USER})
