@@ -176,6 +176,8 @@ async def run_commands(world, commands, *, has_quorums):
                 world.remove_node(int(name.removeprefix("n")))
             case ["device", "retire", device, "--force"]:
                 world.set_device_state(parse_hex_id(device), DeviceState.LOST)
+            case ["settings", "set", assignment]:
+                world.set_setting(*assignment.split("="))
             case _:
                 return f"`{command}` is not a known command"
     if not has_quorums:

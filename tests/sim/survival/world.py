@@ -20,6 +20,7 @@ from dwd.blocks.placement.core.layout import encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import choose_substitute
+from dwd.blocks.placement.one_node_writes import judge_one_node_writes
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
 from dwd.cluster.decommission.rpc.node_reports import decode_node_reports
@@ -103,6 +104,13 @@ class World:
 
     def _note_change(self):
         self._topology = self.scan = None
+
+    def set_setting(self, name, value):
+        self.settings = (
+            *(row for row in self.settings if row.name != name),
+            SettingRow(name=name, value=value, changed=0),
+        )
+        self._topology = None
 
     def add_node(self, zone, disks):
         """`disks` has a number for each device; equal numbers share a disk, and 0 is the disk of data_dir."""
@@ -188,7 +196,10 @@ class World:
     async def write_everywhere(self, policy, partitions=range(PARTITIONS)):
         """Writes a small and a large block to each partition. Returns their rows, with None for a rejected one."""
         clock, rows = SystemClock(), []
-        options = StoreOptions(small_block_bytes=len(LARGE))
+        options = StoreOptions(
+            small_block_bytes=len(LARGE),
+            judge_one_node_writes=lambda bucket: judge_one_node_writes(bucket, policy, self.topology()),
+        )
         store = ErasureBlockStore(topology=self.blocks, fragments=self, clock=clock, rng=SeededRng(1), options=options)
         for partition in partitions:
             place = bytes(8) + (partition * 65_536 // PARTITIONS).to_bytes(2)
