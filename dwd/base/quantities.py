@@ -1,7 +1,7 @@
 """Parses the sizes, rates and durations that people type. docs/values.md gives the grammar.
 
-Hazard: dwd 1.1 accepts fewer spellings, and a node on that release may read a stored or sent value. So never pass on
-the text as typed. Pass on the parsed number, or the result of `normalize_rate` or `normalize_duration`.
+Never store or send the text as typed, so that a new spelling needs no gate. Pass on the parsed number, or
+the result of `normalize_rate` or `normalize_duration`.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ import typer
 
 from dwctl.commands.objects.oidc import read_public_keys
 from dwctl.files import convert_file_errors
-from dwctl.kept_options import drop_default, warn_of_kept_options
+from dwctl.kept_options import drop_default
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import format_utc
@@ -23,14 +23,6 @@ from dwd.base.user_files import read_secret
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.ldap_pb2 import LdapStatus
 
-_SYNC_SECONDS_DEFAULT = 60
-_RESETS = {
-    "plaintext": "--no-plaintext",
-    "authority": "--ca-file=",
-    "group_base": "--group-base=",
-    "user_filter": "--user-filter=",
-    "login_attribute": "--login-attribute=",
-}
 app = typer.Typer(no_args_is_help=True)
 DnArgument = Annotated[str, typer.Argument(help="The DN of a group in the directory.")]
 PoliciesOption = Annotated[list[str] | None, typer.Option(help="A policy; repeatable.")]
@@ -100,16 +92,12 @@ def set_(
         verify=verify,
         rebind=rebind,
     )
-    _report_saved(sink, old, client.change(client.ldap.SetLdap, request), given)
+    _report_saved(sink, old, client.change(client.ldap.SetLdap, request))
 
 
-def _report_saved(sink: Output, old: LdapStatus, status: LdapStatus, given: dict[str, Any]) -> None:
+def _report_saved(sink: Output, old: LdapStatus, status: LdapStatus) -> None:
     details = _format_status(status) if old.configured else "next: dwctl ldap attach DN --policy NAME"
     _print_change(sink, status, f"saved the directory\n{details}")
-    if given.keys() >= {"servers", "bind_dn", "user_base"}:  # release 1.4 required these, and reset the others
-        kept = {reset: name not in given and getattr(old.settings, name) for name, reset in _RESETS.items()}
-        kept["--sync-every=60s"] = "sync_seconds" not in given and old.settings.sync_seconds > _SYNC_SECONDS_DEFAULT
-        warn_of_kept_options(kept)
 
 
 @app.command(epilog="Example: dwctl ldap attach cn=staff,dc=corp --policy readonly")

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.files import convert_file_errors
-from dwctl.kept_options import warn_of_kept_options
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
@@ -50,7 +49,6 @@ def set_(
         keep_key_set=jwks_file is None,
     )
     provider = client.change(client.iam.PutOidcProvider, request)
-    warn_of_kept_options({"--ca-file=": provider.keep_authority, "--jwks-file=": provider.keep_key_set})
     sink.print_result(
         as_document(provider), f"saved provider {name}\nnext: dwctl role create NAME --provider {name} --claim sub=…"
     )
@@ -95,7 +93,6 @@ def sign_on(
     reply = client.change(client.iam.SetSignOn, request)
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
     sink.print_result(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
-    warn_of_kept_options({"--scope=": client_id and role and not scope and request.scopes})
     for warning in list_factor_warnings(second_factor or ()):
         sink.note(f"warning: {warning}")
 

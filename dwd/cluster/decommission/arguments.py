@@ -72,9 +72,11 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
     return node
 
 
-def describe_unknown_arguments(arguments: Mapping[str, str], *known: str) -> tuple[str, ...]:
-    """Returns a warning for each unknown argument. They are not refused, because release 1.2 accepted them."""
-    return tuple(f"unknown argument {name[:64]!r} is ignored" for name in sorted(arguments.keys() - {NODE, *known}))
+def require_known_arguments(arguments: Mapping[str, str], *known: str) -> None:
+    """Raises InvalidArgument if there is an argument other than NODE and `known`."""
+    if unknown := sorted(arguments.keys() - {NODE, *known}):
+        hint = f"pass only {' and '.join((NODE, *known))}"
+        raise InvalidArgument("job.bad_arguments", f"unknown argument {unknown[0][:64]!r}", hint=hint)
 
 
 def check_departure(departure: Departure, *, force: bool) -> tuple[str, ...]:

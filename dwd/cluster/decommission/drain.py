@@ -21,9 +21,9 @@ from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
     decode_details,
-    describe_unknown_arguments,
     encode_details,
     node_alone,
+    require_known_arguments,
 )
 from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
@@ -44,6 +44,7 @@ class DrainKind:
         self._mover = Mover(survey)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        require_known_arguments(arguments)
         node = node_alone(self._survey.meta.view, arguments, kind=self.name)
         if node.standing is DRAINED:
             raise Conflict(
@@ -56,7 +57,6 @@ class DrainKind:
             warnings=(
                 *check_departure(departure, force=force),
                 *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
-                *describe_unknown_arguments(arguments),
             ),
             estimates=departure.estimates,
             total=departure.bytes,
@@ -113,6 +113,7 @@ class UndrainKind:
         self._mover = Mover(survey)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        require_known_arguments(arguments)
         del force
         node = node_alone(self._survey.meta.view, arguments, kind=self.name)
         if node.standing is NodeStanding.ACTIVE:
@@ -120,7 +121,6 @@ class UndrainKind:
         return JobPlan(
             steps=("take it back", "give it places"),
             lines=(f"{node.name} accepts voter replicas and data again",),
-            warnings=describe_unknown_arguments(arguments),
             details=encode_details(Details(node=hex_id(node.node), name=node.name)),
         )
 

@@ -22,9 +22,9 @@ from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
     decode_details,
-    describe_unknown_arguments,
     encode_details,
     node_alone,
+    require_known_arguments,
 )
 from dwd.cluster.decommission.core.departure import Departure
 from dwd.cluster.decommission.downloads import wait_for_downloads
@@ -48,6 +48,7 @@ class RemoveKind:
         self._mover = Mover(survey)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        require_known_arguments(arguments)
         node = node_alone(self._survey.meta.view, arguments, kind=self.name)
         drained = node.standing is NodeStanding.DRAINED
         if not drained and node.liveness is Liveness.UP and not force:
@@ -70,7 +71,6 @@ class RemoveKind:
                 *check_departure(departure, force=force or drained),
                 *warn_of_down_nodes(self._survey, node),
                 *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
-                *describe_unknown_arguments(arguments),
             ),
             estimates=departure.estimates if not drained else (),
             total=departure.bytes,

@@ -20,9 +20,9 @@ from dwd.cluster.decommission.arguments import (
     Details,
     check_departure,
     decode_details,
-    describe_unknown_arguments,
     encode_details,
     node_alone,
+    require_known_arguments,
 )
 from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
@@ -52,6 +52,7 @@ class ReplaceKind:
         self._mover = Mover(survey)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        require_known_arguments(arguments, SUCCESSOR)
         view = self._survey.meta.view
         node = node_alone(view, arguments, kind=self.name)
         successor = node_alone(view, arguments, kind=self.name, name=SUCCESSOR)
@@ -69,7 +70,6 @@ class ReplaceKind:
                 *check_departure(departure, force=force),
                 *warn_of_down_nodes(self._survey, node),
                 *warn_of_endpoint_loss(self._survey.meta.view, {node.node}),
-                *describe_unknown_arguments(arguments, SUCCESSOR),
             ),
             estimates=departure.estimates,
             total=departure.bytes,

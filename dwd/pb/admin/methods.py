@@ -238,7 +238,7 @@ class AdminMethods(ABC):
         return self._call('conflicts', 'Conflicts', 'CountConflicts', {}, changing=False)
 
     def create_access_key(self, *, user: str | None = None, id: str | None = None, secret: str | None = None, expires_unix_ms: int | None = None, policy: str | None = None, disabled: bool | None = None, replace: bool | None = None) -> admin_pb2.AccessKey:
-        "Calls Admin/CreateAccessKey.\n\nid: With `secret`: a key that applications already have. By default both are generated.\n\npolicy: An IAM policy in JSON. The key may do only what both this policy and its user allow.\n\ndisabled: Creates the key disabled. Finalize release 1.4 first: a node of an earlier release ignores this.\n\nreplace: Replaces the user's key `id`, and revokes its old secret. Finalize release 1.4 first."
+        "Calls Admin/CreateAccessKey.\n\nid: With `secret`: a key that applications already have. By default both are generated.\n\npolicy: An IAM policy in JSON. The key may do only what both this policy and its user allow.\n\ndisabled: Creates the key disabled.\n\nreplace: Replaces the user's key `id`, and revokes its old secret."
         return self._call('admin', 'Admin', 'CreateAccessKey', {'user': user, 'id': id, 'secret': secret, 'expires_unix_ms': expires_unix_ms, 'policy': policy, 'disabled': disabled, 'replace': replace}, changing=True)
 
     def create_bucket(self, *, name: str | None = None, owner: str | None = None, profile: str | None = None, tier: str | None = None, criticality: str | None = None, allow_fallback: bool | None = None, compression: int | None = None, encryption: str | None = None, named_key: str | None = None) -> admin_pb2.Bucket:

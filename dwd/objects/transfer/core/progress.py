@@ -135,12 +135,8 @@ def _truncate_rows(rows: tuple[Any, ...], limit: int) -> tuple[Any, ...]:
 
 
 def encode(tally: SweepProgress) -> bytes:
-    """Encodes the progress as JSON.
-
-    The fields `version` and `refused` are omitted while they have their defaults, because release 1.1 cannot read them.
-    """
-    unused = (("version", ""), ("refused", 0))
-    return _encode_json(asdict(tally, dict_factory=lambda pairs: dict(pair for pair in pairs if pair not in unused)))
+    """Encodes the progress as JSON."""
+    return _encode_json(asdict(tally))
 
 
 def decode(encoded: bytes) -> SweepProgress:

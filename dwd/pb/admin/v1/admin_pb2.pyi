@@ -139,7 +139,7 @@ class ClusterStatusReply(_message.Message):
 
     @_builtins.property
     def trash(self) -> Global___TrashStatus:
-        """Absent until the upgrade to release 1.5 is finalized."""
+        """Absent while an old store upgrades itself."""
 
     def __init__(
         self,
@@ -3050,9 +3050,9 @@ class CreateAccessKeyRequest(_message.Message):
     policy: _builtins.str
     """An IAM policy in JSON. The key may do only what both this policy and its user allow."""
     disabled: _builtins.bool
-    """Creates the key disabled. Finalize release 1.4 first: a node of an earlier release ignores this."""
+    """Creates the key disabled."""
     replace: _builtins.bool
-    """Replaces the user's key `id`, and revokes its old secret. Finalize release 1.4 first."""
+    """Replaces the user's key `id`, and revokes its old secret."""
     def __init__(
         self,
         *,
