@@ -11,6 +11,7 @@ from tests.sim.survival.run import check_seed
 from tests.support.sampling import by_form
 
 UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
+THIRD_NODE_NOT_IN_THE_LAYOUT = 172
 GOAL_ON_UNEVEN_NODES = 2072
 SUMMARIZE = metadata_check._summarize_group
 FAULTS = {
@@ -28,7 +29,10 @@ FAULTS = {
 
 @pytest.mark.parametrize(
     "seeds",
-    [(*range(1, 21), GOAL_ON_UNEVEN_NODES), pytest.param(range(21, 3001), marks=pytest.mark.campaign)],
+    [
+        (*range(1, 21), GOAL_ON_UNEVEN_NODES, THIRD_NODE_NOT_IN_THE_LAYOUT),
+        pytest.param(range(21, 3001), marks=pytest.mark.campaign),
+    ],
     ids=["first", "thousands"],
 )
 async def test_no_claim_is_false(seeds):

@@ -152,7 +152,12 @@ class WriteCheck:
         if self._next_layout is None:
             return present
         later = replace(present, layout=self._next_layout, unreachable=len(self._placed_next - (self._readable - gone)))
-        return max(present, later, key=lambda capacity: len(_list_refused(self.group_stranded_buckets(capacity))))
+        return max(present, later, key=self._count_refused)
+
+    def _count_refused(self, capacity: Capacity) -> tuple[int, int]:
+        """Returns how many buckets would reject new objects, and for how many of them no setting helps."""
+        permissions = self.group_stranded_buckets(capacity)
+        return len(_list_refused(permissions)), len(permissions.get(Permission.FORBIDDEN, ()))
 
     def list_unwritable_buckets(self, gone: Set[DeviceId]) -> list[str]:
         """Returns the buckets that would reject new objects as soon as these devices are gone."""
