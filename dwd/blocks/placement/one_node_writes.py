@@ -47,7 +47,7 @@ ONE_NODE_WRITES = Setting(
         "devices. New objects are lost if what is left fails before repair has added their second copy. With on, "
         "these are the buckets that allow a fallback or have the profile auto. With auto, the same holds if two nodes "
         "have an arbiter; otherwise only those that allow a fallback do. Buckets with a survival goal or a compliance "
-        "framework never do. It is off in stores from before release 1.5."
+        "framework never do."
     ),
     portable=False,
 )

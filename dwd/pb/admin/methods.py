@@ -702,7 +702,7 @@ class AdminMethods(ABC):
         return self._call('access', 'BucketAccess', 'ListBucketGrants', {'bucket': bucket, 'after': after, 'limit': limit}, changing=False)
 
     def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None, owner: str | None = None) -> admin_pb2.ListBucketsReply:
-        "Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.\n\nowner: If set, lists only this user's buckets. Ignored before release 1.5."
+        "Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.\n\nowner: If set, lists only this user's buckets."
         return self._call('admin', 'Admin', 'ListBuckets', {'after': after, 'limit': limit, 'without_usage': without_usage, 'owner': owner}, changing=False)
 
     def list_class_proposals(self, *, dismissed: bool | None = None) -> classes_pb2.ListClassProposalsReply:
@@ -1282,7 +1282,7 @@ class AdminMethods(ABC):
         return self._call('admin', 'Admin', 'SetAccessKey', {'id': id, 'enabled': enabled}, changing=True)
 
     def set_auto_failover(self, *, after_seconds: int | None = None, held_seconds: float | None = None, max_lag_seconds: int | None = None, held_by_lag: Iterable[str] | None = None) -> failover_pb2.AutoFailover:
-        'Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions), VersionRefused (a limit on lag, before every region has finalized release 1.4).\n\nafter_seconds: How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover.\n\nheld_seconds: Only in responses. Set while the limit of one automatic failover an hour applies: the seconds until it ends.\n\nmax_lag_seconds: A lost region is not failed over if its replacement lagged by more seconds, or if that lag is unknown. 0 means no limit. If absent in a request, the limit stays as it is.\n\nheld_by_lag: Only in responses. One sentence for each region that the limit holds back.'
+        'Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).\n\nafter_seconds: How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover.\n\nheld_seconds: Only in responses. Set while the limit of one automatic failover an hour applies: the seconds until it ends.\n\nmax_lag_seconds: A lost region is not failed over if its replacement lagged by more seconds, or if that lag is unknown. 0 means no limit. If absent in a request, the limit stays as it is.\n\nheld_by_lag: Only in responses. One sentence for each region that the limit holds back.'
         return self._call('failover', 'Failovers', 'SetAutoFailover', {'after_seconds': after_seconds, 'held_seconds': held_seconds, 'max_lag_seconds': max_lag_seconds, 'held_by_lag': held_by_lag}, changing=True)
 
     def set_backup_policy(self, *, name: str | None = None, settings: backups_pb2.BackupSettings | dict[str, Any] | None = None) -> backups_pb2.BackupPolicyInfo:

@@ -11,6 +11,7 @@ from tests.sim.survival.run import check_seed
 from tests.support.sampling import by_form
 
 UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
+ONE_DEVICE_FULL_AND_ONE_DOWN = 90
 THIRD_NODE_NOT_IN_THE_LAYOUT = 172
 GOAL_ON_UNEVEN_NODES = 2072
 SUMMARIZE = metadata_check._summarize_group
@@ -30,7 +31,7 @@ FAULTS = {
 @pytest.mark.parametrize(
     "seeds",
     [
-        (*range(1, 21), GOAL_ON_UNEVEN_NODES, THIRD_NODE_NOT_IN_THE_LAYOUT),
+        (*range(1, 21), GOAL_ON_UNEVEN_NODES, ONE_DEVICE_FULL_AND_ONE_DOWN, THIRD_NODE_NOT_IN_THE_LAYOUT),
         pytest.param(range(21, 3001), marks=pytest.mark.campaign),
     ],
     ids=["first", "thousands"],

@@ -52,6 +52,8 @@ class Capacity:
     layout: Domains
     writable: Domains
     unreachable: int
+    has_full_pair: bool = False
+    """Whether both copies of some block belong on devices that respond, and one of those is full."""
 
 
 @frozen
@@ -148,11 +150,28 @@ class WriteCheck:
         if self._layout is None:
             return None
         unreachable = self._unreachable_now + len(self._placed & gone & self._readable)
-        present = Capacity(layout=self._layout, writable=self._find_writable(gone), unreachable=unreachable)
+        present = Capacity(
+            layout=self._layout,
+            writable=self._find_writable(gone),
+            unreachable=unreachable,
+            has_full_pair=self._has_full_pair(self._layout, self._placed, gone),
+        )
         if self._next_layout is None:
             return present
-        later = replace(present, layout=self._next_layout, unreachable=len(self._placed_next - (self._readable - gone)))
+        later = replace(
+            present,
+            layout=self._next_layout,
+            unreachable=len(self._placed_next - (self._readable - gone)),
+            has_full_pair=self._has_full_pair(self._next_layout, self._placed_next, gone),
+        )
         return max(present, later, key=self._count_refused)
+
+    def _has_full_pair(self, layout: Domains, placed: Set[DeviceId], gone: Set[DeviceId]) -> bool:
+        if layout.nodes > one_node_writes.NODES_MAX:
+            return False
+        responding = placed & self._readable - gone
+        nodes = {view.node for view in self._snapshot.devices if view.device in responding}
+        return len(responding) > 1 and len(nodes) == layout.nodes and not responding <= self._writable.keys()
 
     def _count_refused(self, capacity: Capacity) -> tuple[int, int]:
         """Returns how many buckets would reject new objects, and for how many of them no setting helps."""
@@ -209,6 +228,8 @@ class WriteCheck:
         """Returns whether a block that `predict_write` rejects would be stored on one node."""
         is_small = capacity.layout.devices > 1 and capacity.layout.nodes <= one_node_writes.NODES_MAX
         if not (is_small and capacity.unreachable and capacity.writable.devices):
+            return Permission.FORBIDDEN
+        if capacity.has_full_pair:  # the writer omits a copy only for a device that is down
             return Permission.FORBIDDEN
         return judge_one_node_writes(bucket, policy, self._snapshot.topology)
 

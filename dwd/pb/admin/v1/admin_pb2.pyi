@@ -2139,7 +2139,7 @@ class ListBucketsRequest(_message.Message):
     without_usage: _builtins.bool
     """If true, omits bucket usage and does not query the shards."""
     owner: _builtins.str
-    """If set, lists only this user's buckets. Ignored before release 1.5."""
+    """If set, lists only this user's buckets."""
     def __init__(
         self,
         *,
@@ -2163,7 +2163,7 @@ class ListBucketsReply(_message.Message):
     BUCKETS_FIELD_NUMBER: _builtins.int
     NEXT_AFTER_FIELD_NUMBER: _builtins.int
     next_after: _builtins.str
-    """The `after` of the next page. Empty on the last page, and before release 1.5."""
+    """The `after` of the next page. Empty on the last page."""
     @_builtins.property
     def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Bucket]: ...
     def __init__(

@@ -103,8 +103,7 @@ class FailoversServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetAutoFailover(self, request, context):
-        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions),
-        VersionRefused (a limit on lag, before every region has finalized release 1.4).
+        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -48,9 +48,7 @@ class FailoversStub:
     ListFailovers: _grpc.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]
     """Lists the most recent failovers between regions and within this region, newest first."""
     SetAutoFailover: _grpc.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]
-    """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions),
-    VersionRefused (a limit on lag, before every region has finalized release 1.4).
-    """
+    """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions)."""
     UndrainRegion: _grpc.UnaryUnaryMultiCallable[_failover_pb2.UndrainRegionRequest, _failover_pb2.RegionHealth]
     """Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict."""
 
@@ -74,9 +72,7 @@ class FailoversAsyncStub(FailoversStub):
     ListFailovers: _aio.UnaryUnaryMultiCallable[_failover_pb2.ListFailoversRequest, _failover_pb2.ListFailoversReply]  # type: ignore[assignment]
     """Lists the most recent failovers between regions and within this region, newest first."""
     SetAutoFailover: _aio.UnaryUnaryMultiCallable[_failover_pb2.AutoFailover, _failover_pb2.AutoFailover]  # type: ignore[assignment]
-    """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions),
-    VersionRefused (a limit on lag, before every region has finalized release 1.4).
-    """
+    """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions)."""
     UndrainRegion: _aio.UnaryUnaryMultiCallable[_failover_pb2.UndrainRegionRequest, _failover_pb2.RegionHealth]  # type: ignore[assignment]
     """Lets a draining region accept writes again, and cancels the operation that closed it. Errors: NotFound, Conflict."""
 
@@ -127,9 +123,7 @@ class FailoversServicer(metaclass=_abc_1.ABCMeta):
         request: _failover_pb2.AutoFailover,
         context: _ServicerContext,
     ) -> _typing.Union[_failover_pb2.AutoFailover, _abc.Awaitable[_failover_pb2.AutoFailover]]:
-        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions),
-        VersionRefused (a limit on lag, before every region has finalized release 1.4).
-        """
+        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions)."""
 
     @_abc_1.abstractmethod
     def UndrainRegion(
