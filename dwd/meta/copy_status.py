@@ -47,6 +47,18 @@ class CopyStatus:
     errors: tuple[str, ...] = ()
     committed_at: dict[DeviceId, float] = field(default_factory=dict)
     """For each device with a copy, the monotonic time at which that copy was last up to date."""
+    key_partners: dict[DeviceId, frozenset[DeviceId]] = field(default_factory=dict)
+    """For each open device, the devices for which it has a share of the key that decrypts the copy."""
+    whole_keys: tuple[DeviceId, ...] = ()
+    """The devices that have that key whole."""
+
+    def list_share_holders(self) -> list[DeviceId]:
+        """Returns the devices with shares of the key, except those that a partner is still waiting for."""
+        partners = self.key_partners
+        late = {
+            other for device, own in partners.items() for other in own if device not in partners.get(other, {device})
+        }
+        return [device for device, own in partners.items() if own and device not in late]
 
     def list_current_devices(self) -> list[DeviceId]:
         """Returns the devices from which a restore would lose at most LOSS_SECONDS_MAX of changes."""

@@ -165,7 +165,6 @@ def _print_cluster(created: Initialised, cluster_name: str, node: Node, config: 
         f"  this node       {hex_id(created.node)} ({node.name})\n"
         f"  operator files  {folder}  (cluster.json, certificate and key for dwctl)\n"
         f"  access key      {created.access_key.id}  (secret in {folder / 's3.json'})\n"
-        f"  key file        {key_file}  (keep a copy away from this machine, for dwd restore-metadata)\n"
         f"next: dwd run{option} (or start the service); dwctl context use {quote_for_shell(folder)}; "
         "dwctl node join-token"
     )
@@ -216,7 +215,7 @@ def run(config: ConfigOption = None, standby: Annotated[bool, typer.Option("--st
     if standby:
         pin_package()  # while the daemon before this one still serves
         stand_by()
-    sys.exit(run_daemon(settings, former=former))
+    sys.exit(run_daemon(settings, config=config, former=former))
 
 
 @app.command("recover-identity")

@@ -58,6 +58,10 @@ def prepare_process(options: ProcessOptions) -> DescriptorLimit:
     install_fastest_crc32c()
     limit = raise_limit()
     RESERVED.resize(RESERVE)
-    logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)
+    configure_logs(options)
     watch_process(SystemClock())
     return limit
+
+
+def configure_logs(options: ProcessOptions) -> None:
+    logs.configure(level=logs.Level(options.log_level), node=options.node, as_json=options.json_logs)

@@ -13,6 +13,7 @@ import signal
 import sys
 import threading
 from collections.abc import Sequence
+from pathlib import Path
 
 import structlog
 import uvloop
@@ -27,6 +28,8 @@ from dwd.node.data_dir.paths import count_peers, paths_of
 from dwd.node.feature_host import preload_features
 from dwd.node.features import FEATURES
 from dwd.node.interpreter import GC_THRESHOLDS, build_process_options, prepare_process
+from dwd.node.metadata_copy.automatic_restore import restore_if_lost
+from dwd.node.metadata_copy.node_files import record_settings
 from dwd.node.ports import Ports
 from dwd.runtime.allocator import trim_eagerly
 from dwd.runtime.descriptors import DescriptorLimit
@@ -49,12 +52,14 @@ def run_daemon(
     settings: Settings,
     ports: Ports | None = None,
     *,
+    config: Path | None = None,
     notifier: Notifier | None = None,
     former: Sequence[FormerName] = (),
     set_up: SetUp | None = None,
 ) -> int:
     """Runs a node until it is told to stop. If `ports` is given, it replaces the real disks, clock and network.
 
+    `config` is the file that the settings came from.
     Returns 0 after an orderly stop, or 1 after a fatal error. Raises DwError if the node cannot start.
     """
     pin_package()
@@ -62,6 +67,8 @@ def run_daemon(
     _log_descriptors(settings, prepare_process(build_process_options(settings)))
     for name in former:
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)
+    restore_if_lost(settings, OsFiles(), config)
+    record_settings(OsFiles(), paths_of(settings), config)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         code = runner.run(_serve(settings, ports or Ports(), notifier or create_notifier(os.environ), set_up))

@@ -47,7 +47,10 @@ def add_storage(context: FeatureContext, reply: Any) -> None:
     storage.data_disks.extend(encode_disk_sets(lookup.find(context.paths.data)))
     storage.key_disks.extend(encode_disk_sets(lookup.find(context.paths.identity)))
     storage.keyring_version = context.keyring().active_version
-    storage.metadata_copies.extend(map(hex_id, context.get(CopyStatus).list_current_devices()))
+    copy = context.get(CopyStatus)
+    storage.metadata_copies.extend(map(hex_id, copy.list_current_devices()))
+    storage.key_shares.extend(map(hex_id, copy.list_share_holders()))
+    storage.whole_keys.extend(map(hex_id, copy.whole_keys))
     schedules = {hex_id(device): state.schedule for device, (state, _) in context.scrub.states().items()}
     for device in reply.devices:
         device.rotating = (schedule := schedules.get(device.id)) is not None and schedule.is_rotating

@@ -40,6 +40,10 @@ class Notifier:
     def report_status(self, status: str) -> None:
         self._send(f"STATUS={_to_single_line(status)}")
 
+    def extend_start(self, seconds: int, status: str) -> None:
+        """Asks systemd to wait this much longer for the daemon to become ready."""
+        self._send(f"EXTEND_TIMEOUT_USEC={seconds * 1_000_000}\nSTATUS={_to_single_line(status)}")
+
     def report_stopping(self) -> None:
         self._send("STOPPING=1")
 

@@ -164,26 +164,21 @@ def make_metadata_read_only(store: Store, host: Host) -> None:
 
 def lose_metadata_disk(store: Store, host: Host) -> None:
     store.client.work_for_a_day()
-    if is_alone := store.hosts == [host]:
+    if store.hosts == [host]:
         time.sleep(AT_RISK_SECONDS)
         store.client.write_at_risk()
     host.metadata_disk.cut_power()
     host.kill()
     host.metadata_disk.destroy()
     host.metadata_disk = store.create_disk().mount(host.metadata_disk.path)
-    if is_alone:
-        _require_refusal(host, "restore-metadata")
-        host.dwd("restore-metadata").good()
     host.start()
 
 
 def lose_identity(store: Store, host: Host) -> None:
-    """A single host is restored with its key. In a cluster, a new host takes over the disks."""
+    """A single host restores itself. In a cluster, a new host takes over the disks."""
     host.kill()
     shutil.rmtree(host.identity)
     if store.hosts == [host]:
-        _require_refusal(host, "restore-metadata")
-        host.dwd("restore-metadata", "--key", str(store.kept_key)).good()
         host.start()
         return
     store.hosts.remove(host)

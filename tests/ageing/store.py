@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import signal
 import time
 from collections.abc import Callable, Sequence
@@ -77,7 +76,6 @@ class Store:
         self.root, self.rng = root, SeededRng(seed)
         self.hosts: list[Host] = []
         self.client = Client(lambda: [host.s3_client for host in self.hosts if host.is_running()], seed)
-        self.kept_key = root / "sealing.key"
         self._disk_numbers, self._host_numbers = count(), count(1)
         self._began = clock.monotonic()
 
@@ -97,7 +95,6 @@ class Store:
             host.dwd("join", "-", stdin=self.dwctl("node", "join-token")["token"] + "\n").good()
         else:
             host.init()
-            shutil.copy(host.identity / self.kept_key.name, self.kept_key)
             self._founder = host
             os.environ.update(host.env)
         host.s3_client = client_at(self._founder.s3_settings(), f"http://{host.s3}", read_seconds=60)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from tests.claims.hosts import METADATA_DISK
-from tests.claims.script import Script
+from tests.claims.script import WITH_EMPTY_DISK, Script
 from tests.support.daemons.harness import clock, until
 
 EXIT_CODES = {"serves": 0, "recoverable": 10, "unknown": 11, "lost": 12}
 SURVIVED = ("serves", "recoverable")
 RECOVER = "dwctl cluster recover plan"
 COPY_LOSS_SECONDS = 5.0
-"""The changes that `dwd restore-metadata` is allowed to lose."""
+"""The changes that a restore from the metadata copy is allowed to lose."""
 
 
 @dataclass(frozen=True)
@@ -90,7 +90,7 @@ def prove(site, claim, places):
     """Destroys what the claim says may be lost, runs its commands, and reads and writes. Raises FalseClaim."""
     site.report(f"destroying, because the claim is: {claim}")
     site.destroy(claim.question.list_nodes(site), claim.question.list_disks(places))
-    if any("restore-metadata" in command for command in claim.commands):
+    if any(WITH_EMPTY_DISK in command for command in claim.commands):
         oldest = clock.monotonic() - COPY_LOSS_SECONDS
         site.objects = {target: stored for target, stored in site.objects.items() if stored[1] < oldest}
     if claim.reads_continue:

@@ -230,8 +230,7 @@ class Scenario:
         def check():
             for worst in self.site.read_status()["if_lost"]:
                 level, verdict = worst["level"], worst["verdict"]
-                is_key_needed = "sealing.key" in verdict["reason"]
-                allowed = promised.get(level, (*SURVIVED, "lost", *(["unknown"] if is_key_needed else [])))
+                allowed = promised.get(level, (*SURVIVED, "lost"))
                 assert verdict["outcome"] in allowed, f"a settled cluster claims of one {level}: {verdict}"
             return True
 

@@ -16,6 +16,7 @@ from tests.support.daemons.harness import dwd, until
 
 CONFIG = "/etc/dwd/dwd.toml"
 IF_LOST = "if your operator directory is lost"
+WITH_EMPTY_DISK = "with an empty disk in place of the dead one"
 REGAIN_ACCESS = (
     f"dwd operator-issue spare --role admin --out spare --config {CONFIG} # on {{name}}",
     "dwctl context use spare # on {name}",
@@ -47,10 +48,10 @@ class Script:
     def run_command(self, command):
         self.site.report(f"$ {command}")
         host = self.find_host(command)
+        if WITH_EMPTY_DISK in command:
+            self.site.replace_metadata_disk(host)
         match [expand_path(*pair, host) for pair in pairwise(("", *shlex.split(command, comments=True)))]:
             case ["dwd", *words]:
-                if words[0] == "restore-metadata":
-                    self.site.replace_metadata_disk(host)
                 require_success(command, dwd(*words, source=self.site.source))
             case ["systemctl", "start", "dwd"]:
                 host.launch()  # systemctl returns before the node serves

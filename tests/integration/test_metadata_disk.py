@@ -28,7 +28,7 @@ def node(tmp_path: Path) -> Node:
     devices = [node.root / "disk1", node.root / "disk2", node.data / "devices" / "d0"]
     settings = '[blocks]\nmetadata_copy = "always"\ndevice_processes = true\n[gateway]\nworkers = 1\n'
     node.configure(settings + "".join(f'[[device]]\npath = "{device}"\n' for device in devices))
-    shutil.copy(node.init()["key_file"], node.root / "kept.key")
+    node.init()
     return node
 
 
@@ -76,10 +76,7 @@ def test_store_returns_when_the_only_voter_is_restored(node: Node, nodes: int) -
         connect(node, gateway).put_object(Bucket="kept", Key="uncopied", Body=content("uncopied", SIZES["large"]))
         daemon.end(signal.SIGKILL)
         shutil.rmtree(node.data)
-        assert "dwd restore-metadata" in node.dwd("run").err
         shutil.rmtree(node.identity)
-        restored = node.dwd("restore-metadata", "--key", str(node.root / "kept.key"), "--force", "--json").good().json
-        assert restored["restored"] == ["identity_dir", "data_dir"]
         node.wait_ready(stack.enter_context(node.daemon()))
         require_objects(node, gateway)
         assert connect(node, gateway).list_buckets()["Buckets"] == connect(node).list_buckets()["Buckets"]

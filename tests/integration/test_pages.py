@@ -252,7 +252,6 @@ def lose_system_disk(machines: Machines, number: signal.Signals) -> None:
 
 def test_page_about_reinstalling_the_only_node_works_as_it_is_written(machines: Machines) -> None:
     install_with_data_disk(machines, 1)
-    machines.run("cp /var/lib/dwd/identity/sealing.key .", "n1")
     lose_system_disk(machines, signal.SIGTERM)
     Reader(machines, "reinstall-the-only-node").through()
     require_pictures(machines)

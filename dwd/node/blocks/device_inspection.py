@@ -22,6 +22,15 @@ _MOUNTINFO = Path("/proc/self/mountinfo")
 
 
 @frozen
+class Place:
+    """A directory, the mount point of its file system, and its path within that file system."""
+
+    path: Path
+    mount: Path
+    inner_path: str
+
+
+@frozen
 class Inspection:
     """The result of inspecting the device directory `path`.
 
@@ -73,8 +82,7 @@ class Inspection:
         Inside a container, the directory is a bind mount with or without the disk. Only its path within the file system
         shows the difference. For example, /dwd on the disk becomes /mnt/disk0/dwd on the host's own file system.
         """
-        is_deeper = len(self.inner_path) > len(known.inner_path) > 0
-        return is_deeper and self.inner_path.endswith(known.inner_path.rstrip("/"))
+        return _is_bare_mount_point(self.inner_path, known.inner_path)
 
 
 def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: StartTokens) -> Inspection:
@@ -86,11 +94,30 @@ def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: Star
         marker=read_marker(files, path, cluster) if MARKER in names else None,
         exists=exists,
         has_files=bool(names),
-        mount=next((above for above in (path, *path.parents) if _is_mount_point(above)), _ROOT),
+        mount=_find_mount_point(path),
         is_newest=starts.has_current_token(path),
         file_system_id=_find_file_system_id(path),
         inner_path=_find_inner_path(path),
     )
+
+
+def find_place(path: Path) -> Place:
+    """Returns where a directory is, or would be if it were created."""
+    return Place(path=path.absolute(), mount=_find_mount_point(path.absolute()), inner_path=_find_inner_path(path))
+
+
+def is_disk_mounted(former: Place) -> bool:
+    """Returns whether a disk seems to be mounted under the directory as before. It may be another disk."""
+    now = find_place(former.path)
+    return former.mount in {_ROOT, now.mount} and not _is_bare_mount_point(now.inner_path, former.inner_path)
+
+
+def _is_bare_mount_point(inner_path: str, former: str) -> bool:
+    return len(inner_path) > len(former) > 0 and inner_path.endswith(former.rstrip("/"))
+
+
+def _find_mount_point(path: Path) -> Path:
+    return next((above for above in (path, *path.parents) if _is_mount_point(above)), _ROOT)
 
 
 def _find_file_system_id(path: Path) -> int:

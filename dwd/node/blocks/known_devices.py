@@ -28,18 +28,11 @@ class KnownDevices:
         self.entries: dict[Path, KnownDevice] = {}
         self.is_damaged = False
         try:
-            self.entries = {
-                Path(path): KnownDevice(
-                    device=DeviceId(int(entry["device"], 16)) or None,
-                    mount=Path(entry["mount"]),
-                    inner_path=str(entry.get("inner_path", "")),
-                    excluded=bool(entry.get("excluded")),
-                    displaced=tuple(DeviceId(parse_hex_id(device)) for device in entry.get("displaced", ())),
-                )
-                for path, entry in json.loads(file.read_text()).items()
-            }
-        except (OSError, ValueError, KeyError, TypeError, AttributeError, DwError) as error:
+            entries = parse_known_devices(file.read_bytes())
+        except OSError as error:
             self.is_damaged = not isinstance(error, FileNotFoundError)
+        else:
+            self.entries, self.is_damaged = entries or {}, entries is None
 
     def update(self, directory: Path, known: KnownDevice) -> None:
         """Saves a changed entry. Failures are only logged, so that a full metadata disk does not disable devices."""
@@ -60,3 +53,20 @@ class KnownDevices:
             write_private(self._file, json.dumps(document, indent=2).encode() + b"\n")
         except DwError as error:
             _log.warning("cannot record this node's devices", path=str(self._file), error=error.message)
+
+
+def parse_known_devices(content: bytes) -> dict[Path, KnownDevice] | None:
+    """Returns the entries of devices.json, or None if it is damaged."""
+    try:
+        return {
+            Path(path): KnownDevice(
+                device=DeviceId(int(entry["device"], 16)) or None,
+                mount=Path(entry["mount"]),
+                inner_path=str(entry.get("inner_path", "")),
+                excluded=bool(entry.get("excluded")),
+                displaced=tuple(DeviceId(parse_hex_id(device)) for device in entry.get("displaced", ())),
+            )
+            for path, entry in json.loads(content).items()
+        }
+    except (ValueError, KeyError, TypeError, AttributeError, DwError):
+        return None

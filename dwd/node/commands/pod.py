@@ -33,8 +33,10 @@ def prepare(
     with speed_up_imports():
         from dwd.features.upgrade.kubernetes.api import PodApi
         from dwd.node.config.load import load
+        from dwd.node.metadata_copy.automatic_restore import restore_if_lost
         from dwd.node.setup.pod import Preparation, with_machine_zone
         from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.os_files import OsFiles
         from dwd.runtime.private_files import write_private
 
     settings = load(config, os.environ)
@@ -43,6 +45,7 @@ def prepare(
         settings = asyncio.run(with_machine_zone(settings, api, machine=machine, label=zone_label))
     if zone_file is not None:
         write_private(zone_file, settings.node.zone.encode())
+    restore_if_lost(settings, OsFiles(), config)
     clock, rng = SystemClock(), SystemRng()
     asyncio.run(
         Preparation(settings=settings, api=api, cluster_name=cluster_name, clock=clock, rng=rng, say=print_line).run()

@@ -77,25 +77,24 @@ def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet:
         from dwd.node.setup.desired_state import DesiredState
         from dwd.node.setup.owner_certificate import find_due_certificate
         from dwd.node.setup.provisioning import provision
+        from dwd.node.setup.quickstart import CONFIG
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import create_notifier
 
     is_set_up = desired == DesiredState() and find_due_certificate(folder, SystemClock()) is None
     set_up = None if is_set_up else partial(provision, folder, settings, desired)
     notifier = create_notifier(os.environ, greet=lambda: None if quiet else _print_welcome(folder, settings))
-    sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
+    sys.exit(run_daemon(settings, config=folder / CONFIG, notifier=notifier, set_up=set_up))
 
 
 def _print_welcome(folder: Path, settings: Settings) -> None:
-    from dwd.net.pki.identity import SEALING_FILE
     from dwd.node.setup.quickstart import ENV, local_s3_url
 
     protection = (
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
         "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`"
         if len(settings.devices) == 1
-        else f"This node has {len(settings.devices)} devices. `dwctl cluster status` says what a failure would cost.\n"
-        f"Keep a copy of {settings.node.identity_dir / SEALING_FILE} elsewhere: you need it if that disk fails."
+        else f"This node has {len(settings.devices)} devices. `dwctl cluster status` says what a failure would cost."
     )
     print_line(
         f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}\n\n{protection}\n\n"

@@ -17,10 +17,13 @@ from dwd.runtime.importing import speed_up_imports
 
 
 def restore_metadata(
+    devices: Annotated[
+        list[Path] | None, typer.Argument(help="If the --config file is lost too: the device directories that have it.")
+    ] = None,
     *,
     config: ConfigOption = None,
     key: Annotated[
-        Path | None, typer.Option(help="Your copy of identity_dir/sealing.key. Needed if identity_dir is lost.")
+        Path | None, typer.Option(help="A copy of identity_dir/sealing.key, if too few devices have shares of it.")
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Continue although a newer copy may exist.")] = False,
     require_mirror: Annotated[
@@ -34,12 +37,13 @@ def restore_metadata(
 ) -> None:
     """Restore a lost data_dir or identity_dir from the copy on this node's devices.
 
-    Run it as root or as the daemon's user, with the daemon stopped. If it is interrupted, run it again.
+    A start does this by itself once an empty disk is mounted. Use this command if the start refuses, or if the
+    settings file is lost. Run it as root or as the daemon's user, with the daemon stopped. It is safe to repeat.
     """
     if take_back is None:
-        _restore_copy(config, key, force=force, require_mirror=require_mirror, as_json=as_json)
-    elif key or force or require_mirror:
-        message = "--take-back cannot be combined with --key, --force or --require-mirror"
+        _restore_copy(config, devices or [], key, force=force, require_mirror=require_mirror, as_json=as_json)
+    elif devices or key or force or require_mirror:
+        message = "--take-back cannot be combined with devices, --key, --force or --require-mirror"
         raise InvalidArgument("metadata_copy.options", message, hint="pass --take-back alone")
     else:
         _take_back(config, take_back, as_json=as_json)
@@ -47,7 +51,9 @@ def restore_metadata(
         print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")
 
 
-def _restore_copy(config: Path | None, key: Path | None, *, force: bool, require_mirror: bool, as_json: bool) -> None:
+def _restore_copy(
+    config: Path | None, devices: list[Path], key: Path | None, *, force: bool, require_mirror: bool, as_json: bool
+) -> None:
     with speed_up_imports():
         from dwd.base.ids import hex_id
         from dwd.base.units import format_instant
@@ -58,13 +64,18 @@ def _restore_copy(config: Path | None, key: Path | None, *, force: bool, require
         from dwd.runtime.observability import logs
         from dwd.runtime.os_files import OsFiles
 
-    settings = load(config, os.environ)
     logs.configure(level=logs.Level.ERROR)
+    if devices:
+        if config is None:
+            message, hint = "devices are named only to restore the settings file", "pass --config with its former path"
+            raise InvalidArgument("metadata_copy.options", message, hint=hint)
+        restore.restore_settings(config, devices, key, OsFiles())
+    settings = load(config, os.environ)
     result = restore.restore_metadata(
         settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force, require_mirror=require_mirror
     )
     manifest, key_file = result.manifest, settings.node.identity_dir / SEALING_FILE
-    restored = ["identity_dir"] * result.identity + ["data_dir"] * result.data
+    restored = result.directories
     has_mirror = result.data and len(manifest.nodes) > 1
     if as_json:
         facts = {
@@ -93,7 +104,6 @@ def _restore_copy(config: Path | None, key: Path | None, *, force: bool, require
         print_line("            may be listed but unreadable; `dwctl cluster verify` finds them")
     else:
         print_line("  lost      nothing")
-    print_line(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
     for warning in (*result.warnings, restore.MIRROR_ADVICE) if has_mirror else result.warnings:
         print_line(f"warning: {warning}")
 

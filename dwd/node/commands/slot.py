@@ -225,12 +225,13 @@ def run(
         from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
         from dwd.features.upgrade.slots.supervisor import Timeouts
         from dwd.node.config.load import load_supervisor_settings
-        from dwd.node.upgrade.supervision import configure_log, supervise
+        from dwd.node.upgrade.supervision import configure_log, restore_lost_directories, supervise
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import create_notifier
 
     settings = load_supervisor_settings(config, os.environ)
     configure_log(settings)
+    restore_lost_directories(settings, config)
     supervising = supervise(
         settings,
         config,

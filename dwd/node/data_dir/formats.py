@@ -26,6 +26,7 @@ from dwd.net.keys import boxes, data_keys, node_encryption
 from dwd.net.pki import identity
 from dwd.node.data_dir import data_marker
 from dwd.node.membership import removal
+from dwd.node.metadata_copy import key_shares
 from dwd.node.metadata_copy import manifest as copy_manifest
 from dwd.objects.core import records as object_records
 from dwd.raft.log import records as log_records
@@ -60,6 +61,7 @@ FORMATS = (
     Format("fragment", _DEVICE, fragment.FORMAT),
     Format("scrub position", _DEVICE, scrubber.FORMAT),
     Format("metadata copy", _DEVICE, copy_manifest.FORMAT),
+    Format("key shares", _DEVICE, key_shares.FORMAT),
     Format("layout", _GROUPS, layout.FORMAT),
     Format("object headers", _GROUPS, header_format.FORMAT_WITH_MORE[0]),
     Format("object extents", _GROUPS, extents.FORMAT),

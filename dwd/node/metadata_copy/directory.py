@@ -1,7 +1,6 @@
 """Writes the files of the metadata copy on one device. The copy is a backup of metadata that no other node has.
 
-If the device is served by a child process of its own, this code runs there. Records arrive already encrypted, so this
-code has no encryption keys.
+If the device is served by a child process of its own, this code runs there. Records arrive already encrypted.
 """
 
 from __future__ import annotations
@@ -18,6 +17,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId
 from dwd.blocks.devices.marker import read_marker
 from dwd.node.metadata_copy.disk_calls import DiskCalls
+from dwd.node.metadata_copy.key_shares import KeyShares, read_shares, write_shares
 from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, Segment, read_manifest, write_manifest
 from dwd.runtime.files import Files
 from dwd.runtime.journal.appender import Appender, Tail
@@ -44,15 +44,16 @@ class Sweep:
     keep: frozenset[int]
 
 
-Request = Action | Append | Sweep | Manifest
-"""A request to a `CopyDirectory`. Sending a `Manifest` commits that manifest."""
+Request = Action | Append | Sweep | Manifest | KeyShares
+"""A request to a `CopyDirectory`. Sending a `Manifest` commits that manifest, and `KeyShares` stores them."""
 
 
 @frozen
 class Reply:
-    """The manifest that was loaded, or the size of the segment after an append."""
+    """The manifest and key shares that were loaded, or the size of the segment after an append."""
 
     manifest: Manifest | None = None
+    shares: KeyShares | None = None
     size: int = 0
 
 
@@ -83,11 +84,14 @@ class CopyDirectory:
     def _execute(self, request: Request) -> Reply:
         match request:
             case Action.LOAD:
-                return Reply(manifest=self._load())
+                return Reply(manifest=self._load(), shares=read_shares(self._files, self._device))
             case Append():
                 return Reply(size=self._append(request.segment, request.records))
             case Manifest():
                 self._commit(request)
+            case KeyShares():
+                self._require_same_device()
+                write_shares(self._files, self._device, request)
             case Sweep():
                 self._remove_unused_segments(request.keep)
             case Action.CLEAR:
@@ -150,10 +154,13 @@ class CopyDirectory:
             raise NoSpace("metadata_copy.no_space", "the device is full")
 
     def _ensure_directory(self) -> None:
-        """Creates the directory, after checking that the disk was not unmounted or swapped."""
+        self._require_same_device()
+        self._files.make_directory(self._path)
+
+    def _require_same_device(self) -> None:
+        """Checks that the disk was not unmounted or swapped."""
         if read_marker(self._files, self._device, self._cluster).device != self._device_id:
             raise StorageFailed("metadata_copy.other_device", f"{self._device} now contains another device")
-        self._files.make_directory(self._path)
 
     def _require_segments(self, manifest: Manifest) -> None:
         if missing := {str(segment.number) for segment in manifest.segments} - set(self._files.list(self._path)):

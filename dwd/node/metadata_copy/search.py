@@ -18,6 +18,7 @@ from dwd.node.data_dir.paths import load_peers, paths_of
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
 from dwd.node.metadata_copy.downtimes import is_from_downtime, record_downtime
 from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
+from dwd.node.metadata_copy.rebuild import TERMS_SKIPPED
 from dwd.raft.ports import RecoveredLog
 from dwd.raft.rpc.epoch_check import is_sole_voter
 from dwd.runtime.clock import SystemClock
@@ -78,18 +79,28 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
     if files.exists(paths.data / TAKING_BACK):
         message = f"taking back the replicas of {paths.data} was interrupted"
         raise SafetyRefused("node.metadata_lost", message, hint="run `dwd restore-metadata --take-back` again")
+    if (found := find_copy_of_lost_directory(settings, files)) is not None:
+        device, manifest = found
+        has_identity = identities.exists(paths.identity)
+        lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
+        raise SafetyRefused(
+            "node.metadata_lost",
+            f"{lost}, but {device} has a copy from cluster {manifest.cluster}",
+            hint=f"mount the metadata disk; if it is lost, run `dwd restore-metadata`; {_DISCARD}",
+        )
+
+
+def find_copy_of_lost_directory(settings: Settings, files: Files) -> tuple[Path, Manifest] | None:
+    """Returns a device with a copy of identity_dir or data_dir, and its manifest, if that directory is empty."""
+    paths = paths_of(settings)
     has_identity = identities.exists(paths.identity)
     if has_identity and list_stored_groups(files, paths.groups):
-        return
-    for device, manifest in _find_restorable_manifests(settings, files, CALL_SECONDS).items():
+        return None
+    manifests, _ = find_manifests(settings, files, CALL_SECONDS)
+    for device, manifest in _select_restorable(manifests, files, paths).items():
         if not has_identity or (manifest.groups and not _belongs_to_peer(manifest, paths)):
-            lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
-            key = "" if has_identity else f" --key FILE` with your copy of `{identities.SEALING_FILE}"
-            raise SafetyRefused(
-                "node.metadata_lost",
-                f"{lost}, but {device} has a copy from cluster {manifest.cluster}",
-                hint=f"mount the metadata disk; if it is lost, run `dwd restore-metadata{key}`; {_DISCARD}",
-            )
+            return device, manifest
+    return None
 
 
 def require_not_behind(
@@ -117,10 +128,16 @@ def require_not_behind(
     for device, manifest in own.items():
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
         is_ahead = any(stamp_ms(Stamp(copy.stamp)) > tolerated_ms for copy in ahead)
-        if is_ahead or is_from_downtime(manifest, files, paths):
+        if is_ahead or _was_restored_since(manifest, logs) or is_from_downtime(manifest, files, paths):
             raise build_outdated_error(paths, device)
     if not own and lacks_disks_at_ms > tolerated_ms and len(load_peers(files, paths).keys() - {node}) <= 1:
         record_downtime(files, paths, tolerated_ms, lacks_disks_at_ms)
+
+
+def _was_restored_since(manifest: Manifest, logs: Mapping[GroupId, RecoveredLog]) -> bool:
+    """Returns whether the node has run from a restored data_dir since it used this one, however briefly."""
+    control = logs.get(CONTROL_GROUP)
+    return control is not None and manifest.control_position[0] > control.hard_state.term + TERMS_SKIPPED // 2
 
 
 def _require_vote_kept(paths: Paths, own: Mapping[Path, Manifest], logs: Mapping[GroupId, RecoveredLog]) -> None:
@@ -142,12 +159,11 @@ def build_outdated_error(paths: Paths, device: Path) -> SafetyRefused:
     return SafetyRefused(
         "node.metadata_lost",
         f"the metadata in {paths.data} is older than its copy on {device}",
-        hint=f"move everything but `devices` out of data_dir, and run `dwd restore-metadata`; {_DISCARD}",
+        hint=(
+            "mount the disk that the node used last; if that is lost, move everything but `devices` out of data_dir, "
+            f"and start again to restore the copy; {_DISCARD}"
+        ),
     )
-
-
-def _find_restorable_manifests(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
-    return _select_restorable(find_manifests(settings, files, seconds)[0], files, paths_of(settings))
 
 
 def _select_restorable(manifests: Mapping[Path, Manifest], files: Files, paths: Paths) -> dict[Path, Manifest]:

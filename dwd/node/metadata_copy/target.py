@@ -11,11 +11,13 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from enum import Enum
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import structlog
 
 from dwd.base import backoff
+from dwd.base.disk_sets import list_disks
 from dwd.base.errors import Busy, DwError, NoSpace, NotFound, Unavailable
 from dwd.base.ids import GroupId
 from dwd.node.blocks.devices import OwnDevice
@@ -25,11 +27,13 @@ from dwd.node.device_processes.server import DeviceServer
 from dwd.node.metadata_copy.directory import Action, Append, CopyDirectory, Reply, Request
 from dwd.node.metadata_copy.disk_calls import DiskCalls
 from dwd.node.metadata_copy.downtimes import is_from_downtime
+from dwd.node.metadata_copy.key_shares import Holding, KeyShares, split_key
 from dwd.node.metadata_copy.manifest import Manifest
 from dwd.node.metadata_copy.search import build_outdated_error
 from dwd.node.metadata_copy.source import CopySource, Cut
 from dwd.node.metadata_copy.writer import CopyWriter
 from dwd.runtime.config.sections import MetadataCopyMode
+from dwd.runtime.disks import find_disk_sets, find_file_system_id
 from dwd.runtime.tasks import Tasks
 
 RETRY_SECONDS_MIN = 2.0
@@ -91,6 +95,11 @@ class CopyTarget:
         self._directory = CopyDirectory(context.files, self.path, context.identity.cluster_id, device.id, reserve_share)
         self.scope: Scope | None = None
         self.file_system = 0
+        self.disks: frozenset[str] = frozenset()
+        """The disks under the device. They are known once `is_loaded` has been true."""
+        self.held = Holding()
+        """What the device has of the node's key."""
+        self._has_wrong_shares = False
         self.is_active = False
         """Whether the device has a copy, or is getting one."""
         self.has_copy = False
@@ -104,6 +113,15 @@ class CopyTarget:
         self._calls = DiskCalls()
         self._writer: CopyWriter | None = None
         self._update, self._snapshot = _Activity(RETRY_SECONDS_MAX), _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
+        self._sharing = _Activity(RETRY_SECONDS_MAX)
+
+    @property
+    def share_error(self) -> DwError | None:
+        return self._sharing.error
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._writer is not None
 
     @property
     def error(self) -> DwError | None:
@@ -139,6 +157,13 @@ class CopyTarget:
         else:
             self._start(self._update, self._advance(writer, cut, sizes))
 
+    def start_holding(self, holding: Holding) -> None:
+        """Starts to store or erase shares of the node's key, unless the device has exactly these."""
+        if holding == self.held and not self._has_wrong_shares:
+            self._sharing.reset()
+        elif self.is_loaded and self._sharing.is_ready(self._context.clock.monotonic()):
+            self._start(self._sharing, self._store_shares(holding))
+
     def discard(self) -> None:
         """Starts to remove the copy. Call it until the target is no longer active."""
         self._cancel_snapshot()
@@ -154,7 +179,8 @@ class CopyTarget:
 
     def _is_idle(self) -> bool:
         is_ready = self._update.is_ready(self._context.clock.monotonic())
-        return is_ready and not self._snapshot.is_running() and self._calls.is_idle()
+        is_writing = self._snapshot.is_running() or self._sharing.is_running()
+        return is_ready and not is_writing and self._calls.is_idle()
 
     def _cancel_snapshot(self) -> None:
         if self._snapshot.task is not None and not self._snapshot.task.cancelling():
@@ -180,17 +206,30 @@ class CopyTarget:
     async def _load(self) -> None:
         scope, self.file_system = await self._calls.run(self._find_scope)
         try:
-            stored = (await self._send(Action.LOAD)).manifest
-            if stored is not None:
+            self.disks = await self._calls.run(partial(find_disks, self.path))
+            reply = await self._send(Action.LOAD)
+            if (stored := reply.manifest) is not None:
                 await self._require_copy_not_ahead(stored)
         finally:  # a device becomes a candidate only when it is known whether it has a copy
             self.scope = scope
+        self._adopt_shares(reply.shares)
         self._writer = CopyWriter(self._context, self._source, self._send, stored)
         self.has_copy = self._writer.stored is not None and not self._writer.stored.superseded
         self.is_active |= self.has_copy
         self.wants_cut = True
         if not self.is_active:
             self._update.reset()
+
+    def _adopt_shares(self, stored: KeyShares | None) -> None:
+        """Notes what the device has of the key. Shares that are damaged or from another node count as none."""
+        holding = stored.holding if stored else Holding()
+        self._has_wrong_shares = stored not in {None, split_key(self._context.identity.sealing, self.device, holding)}
+        self.held = Holding() if self._has_wrong_shares else holding
+
+    async def _store_shares(self, holding: Holding) -> None:
+        await self._send(split_key(self._context.identity.sealing, self.device, holding))
+        self.held, self._has_wrong_shares = holding, False
+        self._sharing.reset()
 
     async def _require_copy_not_ahead(self, stored: Manifest) -> None:
         """Stops the node if the copy on a disk that was absent at startup has changes that data_dir lacks."""
@@ -251,3 +290,8 @@ class CopyTarget:
         if isinstance(request, Append):
             return await self.opened.call(DeviceServer.append_metadata, request)
         return await self.opened.call(DeviceServer.copy_metadata, request)
+
+
+def find_disks(directory: Path) -> frozenset[str]:
+    """Returns the disks under a directory, with blocking I/O. Raises OSError."""
+    return list_disks(find_disk_sets(directory, find_file_system_id(directory), machine=""))

@@ -1,7 +1,8 @@
 """Backs up metadata that no other node has to this node's data devices.
 
-The worker chooses the devices that keep a copy, and updates each copy every second. Raft log compaction and fragment
-deletion call into this module, and wait until the copies have caught up.
+The worker chooses the devices that keep a copy, and updates each copy every second. It also gives the devices their
+shares of the key. Raft log compaction and fragment deletion call into this module, and wait until the copies have
+caught up.
 """
 
 from __future__ import annotations
@@ -19,16 +20,20 @@ from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId
 from dwd.blocks.devices import device_facts
 from dwd.blocks.devices.fragments import FragmentRouter
 from dwd.meta.copy_status import LAG, LOSS_SECONDS_MAX, CopyStatus
+from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState
 from dwd.meta.view import ControlView
+from dwd.node.blocks.device_inspection import find_place
 from dwd.node.blocks.devices import OwnDevice
 from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.disk_calls import DiskCalls
-from dwd.node.metadata_copy.node_files import NodeFiles, read_node_files
+from dwd.node.metadata_copy.key_plan import Holder, plan_holdings
+from dwd.node.metadata_copy.key_shares import Holding
+from dwd.node.metadata_copy.node_files import NodeFiles, Places, read_node_files
 from dwd.node.metadata_copy.source import CopySource, Cut
-from dwd.node.metadata_copy.target import CopyTarget, Scope
+from dwd.node.metadata_copy.target import CopyTarget, Scope, find_disks
 from dwd.node.storage import Storage
 from dwd.raft.host.host import Host
 from dwd.raft.log.store import RaftLog
@@ -66,6 +71,8 @@ class MetadataCopy:
         self._targets: list[CopyTarget] = []
         """The known targets whose devices are open and writable."""
         self._node_files: NodeFiles | None = None
+        self._places = Places(identity=find_place(context.paths.identity), data=find_place(context.paths.data))
+        self._key_disks = find_disks(context.paths.identity)
         self._sizes: dict[GroupId, int] = {}
         self._files_read_at = self._sizes_read_at = -math.inf
         self._files_index = 0
@@ -163,6 +170,7 @@ class MetadataCopy:
         elif topology is not None and (cut := self._capture_state(topology)) is not None:
             self.idle_seconds = UNNEEDED_TICK_SECONDS if cut.superseded else TICK_SECONDS
             self._update_copies(cut)
+            self._update_shares(cut, topology)
         self._publish_status()
 
     def _update_targets(self) -> None:
@@ -232,6 +240,22 @@ class MetadataCopy:
             elif target.is_active:
                 target.discard()
 
+    def _update_shares(self, cut: Cut, topology: Topology) -> None:
+        """Gives the devices their shares of the key while the node keeps a copy, and erases them afterward."""
+        targets = [target for target in self._targets if target.is_loaded]
+        rows = [row for row in topology.devices if row.node == self._context.identity.node_id]
+        given_up = {row.device for row in rows if row.state in FINAL_STATES}
+        holdings = plan_holdings(
+            [Holder(device=t.device, disks=t.disks, held=t.held, is_given_up=t.device in given_up) for t in targets],
+            absent={row.device for row in rows} - given_up - {target.device for target in targets},
+            key_disks=self._key_disks,
+            are_all_open=len(targets) == len(self._context.settings.devices),
+            is_only_node=len(cut.nodes) == 1,
+        )
+        for target in targets:
+            is_needed = not cut.superseded and target.scope is not Scope.NOTHING
+            target.start_holding(holdings[target.device] if is_needed else Holding())
+
     def _choose_copy_targets(self, cut: Cut) -> list[CopyTarget]:
         """Returns the devices that should have a copy. No device loses its copy before enough others are up to date."""
         candidates = [target for target in self._targets if target.device in cut.devices and target.error is None]
@@ -268,7 +292,9 @@ class MetadataCopy:
     async def _read_files(self, groups: Sequence[GroupId]) -> None:
         run, before = self._local_calls.run, self._node_files
         with suppress(DwError):  # what was read last stays in the copy
-            self._node_files = await run(partial(read_node_files, self._context.files, self._context.paths))
+            self._node_files = await run(
+                partial(read_node_files, self._context.files, self._context.paths, self._places)
+            )
         if self._node_files != before:
             self._run_copy_step()
         if self._files_read_at - self._sizes_read_at >= SIZES_SECONDS:
@@ -283,7 +309,12 @@ class MetadataCopy:
             self.status.complete_at = max([self.status.complete_at, *(target.committed_at for target in targets)])
         self.status.has_copy = any(target.has_copy for target in targets)
         self.status.committed_at = {target.device: target.committed_at for target in targets if target.has_copy}
-        self.status.errors = tuple(f"{target.path}: {target.error.message}" for target in targets if target.error)
+        errors = [(target, target.error) for target in targets] + [(t, t.share_error) for t in self._targets]
+        self.status.errors = tuple(
+            dict.fromkeys(f"{target.path}: {error.message}" for target, error in errors if error)
+        )
+        self.status.key_partners = {target.device: target.held.partners for target in self._targets}
+        self.status.whole_keys = tuple(target.device for target in self._targets if target.held.is_whole)
         for reached, condition in self._waiters.items():
             if condition():
                 reached.set()

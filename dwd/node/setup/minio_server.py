@@ -12,7 +12,7 @@ from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.user_files import read_keys, read_text
 from dwd.node.config.check import check_listeners
 from dwd.node.config.faults import build_config_error
-from dwd.node.setup.minio_volumes import DEVICE, list_names
+from dwd.node.setup.minio_volumes import DEVICE, are_on_one_file_system, list_names
 from dwd.node.setup.quickstart import AS_MINIO_MARK, CONFIG, load_draft
 from dwd.runtime import portable
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
@@ -68,6 +68,8 @@ def write_server_config(
         **given,
         "node.data_dir": str(folder / "data"),
         "node.identity_dir": str(folder / "identity"),
+        # As with MinIO, any one directory may be deleted, even if they all share a file system.
+        "blocks.metadata_copy": "always" if are_on_one_file_system(volumes) else "",
     }
     if values.get("console.url", "").startswith("https:") and "tls.admin_key" not in values:
         values["rest.tls_proxy"] = "true"
@@ -88,7 +90,7 @@ def write_server_config(
             (volume / DEVICE).mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
     if text != former_text:
         write_private(config, text.encode())
-    if not portable.exists(folder / AS_MINIO_MARK):  # `dwd restore-metadata` does not bring it back
+    if not portable.exists(folder / AS_MINIO_MARK):  # a metadata copy from before 2.0 lacks it
         write_private(folder / AS_MINIO_MARK, b"")
     if authorities:
         write_private(folder / _AUTHORITIES, authorities)

@@ -14,9 +14,13 @@ from contextlib import suppress
 from itertools import islice
 from pathlib import Path
 
-from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
+from dwd.net.pki.identity import IDENTITY_FILE
+from dwd.node.blocks.device_inspection import is_disk_mounted
 from dwd.node.config.settings import DEVICES_MAX
+from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.objects.core.names import NEW_BUCKET_NAME
+from dwd.runtime.os_files import OsFiles
 
 STORE, DEVICE = Path(".dwd/store"), Path(".dwd/device")
 _RANGE = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
@@ -36,7 +40,7 @@ def parse_volumes(arguments: Sequence[str]) -> list[Path]:
 
 
 def find_store(volumes: Sequence[Path]) -> Path:
-    """Returns the directory of the store, or the one for a new store.
+    """Returns the directory of the store, or the one for a new or restored store.
 
     Raises SafetyRefused if a new store would hide data, or if the volumes have several stores.
     """
@@ -54,10 +58,36 @@ def find_store(volumes: Sequence[Path]) -> Path:
     if stores[1:]:
         message = f"{stores[0]} and {stores[1]} are different stores"
         raise SafetyRefused("server.other_store", message, hint="list only the directories of one store")
-    if not stores and any(list_names(volume / DEVICE) for volume in volumes):
-        hint = "mount and list the store's first directory; if it is lost, see `dwctl help replace-minio`"
-        raise SafetyRefused("server.no_metadata", f"the directories hold data, but none has {STORE}", hint=hint)
+    has_identity = bool(stores) and IDENTITY_FILE in list_names(stores[0] / "identity")
+    if not has_identity and any(list_names(volume / DEVICE) for volume in volumes):
+        return _find_lost_store(volumes)
     return stores[0] if stores else volumes[0] / STORE
+
+
+def are_on_one_file_system(volumes: Sequence[Path]) -> bool:
+    """Returns whether there are several volumes, and all are on one file system. They need not exist yet."""
+    try:
+        numbers = {next(filter(os.path.lexists, (volume, *volume.parents))).stat().st_dev for volume in volumes}
+    except OSError:
+        return False
+    return len(volumes) > 1 and len(numbers) == 1
+
+
+def _find_lost_store(volumes: Sequence[Path]) -> Path:
+    """Returns where the store was, according to its copy on the devices, if an empty disk is mounted there."""
+    message = f"the directories hold data, but none has a store in {STORE}"
+    try:
+        places = read_copied_files([volume / DEVICE for volume in volumes], None, OsFiles()).places
+    except (NotFound, InvalidArgument) as error:
+        hint = "mount and list all directories; if the first one is lost, see `dwctl help recover-from-a-dead-metadata-disk`"
+        raise SafetyRefused("server.no_metadata", f"{message}, and {error.message}", hint=hint) from error
+    if places is None:
+        raise SafetyRefused("server.no_metadata", message, hint="start it with the command that created it")
+    folder = places.identity.path.parent
+    if folder not in [volume / STORE for volume in volumes] or not is_disk_mounted(places.identity):
+        hint = f"mount the disk that had {folder}, or an empty one if it is dead, and list its directory as before"
+        raise SafetyRefused("server.no_metadata", message, hint=hint)
+    return folder
 
 
 def find_bucket_directories(volumes: Sequence[Path]) -> list[Path]:

@@ -30,9 +30,11 @@ from dwd.node.config.check import check
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load, load_with_faults
 from dwd.node.config.settings import Settings
+from dwd.node.metadata_copy.automatic_restore import restore_if_lost
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
 from dwd.runtime.config.values import Address
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translate_os_error
 
@@ -58,9 +60,9 @@ def prepare_store(
     as_minio: bool = False,
     first_key: AccessKey | None = None,
 ) -> Settings:
-    """Creates the store if it does not exist, and returns its settings.
+    """Creates the store if it does not exist, or restores it if its disk was replaced, and returns its settings.
 
-    `listen` maps listener names to the requested addresses. Raises InvalidArgument, Conflict, StorageFailed.
+    `listen` maps listener names to the requested addresses. Raises DwError.
     """
     config = folder / CONFIG
     try:
@@ -70,6 +72,7 @@ def prepare_store(
         raise translate_os_error(error, f"creating a store in {folder}") from error
     settings = load(config, environment)
     _require_same_addresses(folder, listen, settings)
+    restore_if_lost(settings, OsFiles(), config)
     if not identity.exists(settings.node.identity_dir):
         if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
             hint = "restore the identity, or create another store with --dir"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 import sys
 from contextlib import suppress
@@ -28,6 +29,7 @@ from dwd.net.rpc.admission import Limits
 from dwd.net.rpc.server import RpcServer
 from dwd.node import standby
 from dwd.node.config.faults import build_config_error
+from dwd.node.config.load import load_with_faults
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
 from dwd.node.identity.permissions import restrict_keys
@@ -49,6 +51,22 @@ def configure_log(settings: Settings) -> None:
     """Configures the supervisor to log in the daemon's format, because both write to the same stream."""
     style = settings.telemetry.log_format
     logs.configure(node=settings.node.name, as_json=None if style is LogFormat.AUTO else style is LogFormat.JSON)
+
+
+def restore_lost_directories(settings: Settings, config: Path | None) -> None:
+    """Restores a lost identity_dir or data_dir, because the supervisor needs the identity before the daemon runs.
+
+    Does nothing if this release cannot read all settings. Raises the errors of `restore_if_lost`.
+    """
+    paths, files = paths_of(settings), OsFiles()
+    if identities.exists(paths.identity) and files.exists(paths.data_marker):
+        return
+    # A supervisor stays small, so it loads this code only when it may be needed.
+    from dwd.node.metadata_copy.automatic_restore import restore_if_lost  # noqa: PLC0415
+
+    all_settings, _, faults = load_with_faults(config, os.environ)
+    if not faults:
+        restore_if_lost(all_settings, files, config)
 
 
 async def supervise(

@@ -15,6 +15,7 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                                    group has not confirmed (dwd.net.discovery)
                removed.json        records that the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
+               last-settings.toml  the settings of the last start, for the metadata copy (dwd.node.metadata_copy)
                starts.json         the token expected in each directory's `started` file (dwd.node.data_dir.starts)
                machine             where the node last ran (dwd.node.data_dir.machine)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
@@ -51,6 +52,8 @@ from pathlib import Path
 
 from dwd.base.frozen import frozen
 
+LAST_SETTINGS = "last-settings.toml"
+
 
 @frozen
 class Paths:
@@ -78,6 +81,10 @@ class Paths:
     @property
     def known_devices(self) -> Path:
         return self.identity / "devices.json"
+
+    @property
+    def last_settings(self) -> Path:
+        return self.identity / LAST_SETTINGS
 
     @property
     def starts(self) -> Path:

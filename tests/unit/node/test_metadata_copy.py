@@ -23,6 +23,7 @@ from dwd.meta.core.versions import NEWEST
 from dwd.node.data_dir.paths import save_peers
 from dwd.node.metadata_copy import search, writer
 from dwd.node.metadata_copy.directory import Action, CopyDirectory
+from dwd.node.metadata_copy.key_shares import KeyShares
 from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
 from dwd.node.metadata_copy.worker import MetadataCopy
 from dwd.testing.faulty_files import FaultyFiles
@@ -111,7 +112,7 @@ async def test_no_copy_is_begun_on_a_spare_disk_while_the_other_manifests_are_be
     def answer_late(directory, request):
         if directory._device in holders:
             answered.wait()
-        else:
+        elif not isinstance(request, KeyShares):
             requests.append(request)
         return execute(directory, request)
 

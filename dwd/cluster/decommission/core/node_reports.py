@@ -35,6 +35,9 @@ class NodeFacts:
     keyring_version: int = 0
     copy_devices: frozenset[DeviceId] = frozenset()
     """The devices that have a current copy of the node's metadata."""
+    share_devices: frozenset[DeviceId] = frozenset()
+    """The devices with shares of the key to that copy. Any two on different disks rebuild the key."""
+    whole_key_devices: frozenset[DeviceId] = frozenset()
     can_lead: bool = True
     is_full: bool = False
     """Whether the disk with the node's metadata is full."""

@@ -97,6 +97,8 @@ def _decode_node(reply: pb.NodeStatusReply) -> NodeFacts:
         identity_disks=_decode_disk_sets(storage.key_disks),
         keyring_version=storage.keyring_version,
         copy_devices=frozenset(DeviceId(parse_hex_id(device)) for device in storage.metadata_copies),
+        share_devices=frozenset(DeviceId(parse_hex_id(device)) for device in storage.key_shares),
+        whole_key_devices=frozenset(DeviceId(parse_hex_id(device)) for device in storage.whole_keys),
         can_lead=not reply.node.clock_off,
         is_full=bool(reply.node.full),
     )

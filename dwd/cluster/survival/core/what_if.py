@@ -9,7 +9,9 @@ Invariant: a fact that is stale or missing gives UNKNOWN, never SERVES or RECOVE
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Set
+from itertools import combinations
 
+from dwd.base.disk_sets import list_disks
 from dwd.base.escaping import quote_for_shell
 from dwd.base.ids import DeviceId, GroupId, NodeId
 from dwd.base.rescue_hint import CONFIG_OPTION, ISSUE_COMMAND, USE_COMMAND
@@ -25,6 +27,7 @@ from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.raft.core.types import MemberRole
 
 REINSTALL = "dwctl help reinstall-one-of-several-nodes"
+WITH_EMPTY_DISK = "with an empty disk in place of the dead one"
 
 
 class WhatIf:
@@ -56,6 +59,7 @@ class WhatIf:
         notes = (
             *self.hardware.describe_shared_disks(asked, on_disks),
             *self.hardware.describe_shared_machines(domains.nodes),
+            *self._describe_key_choice(on_disks),
         )
         loss = domains.merge(on_disks)
         return Verdict(findings=self.judge(loss).findings, notes=notes, access=self._list_access_commands(loss))
@@ -80,7 +84,7 @@ class WhatIf:
         A node that can be restored from the metadata copy on its devices keeps its replicas.
         """
         damaged = loss.stopped - loss.nodes
-        is_restored = bool(damaged) and not loss.identity_dirs and self._has_metadata_copy(loss, damaged)
+        is_restored = bool(damaged) and self._can_restore(loss, damaged)
         gone = loss.nodes if is_restored else loss.stopped
         survivors = {
             group.group: {each.node for each in group.configuration.members if each.role is not MemberRole.WITNESS}
@@ -93,10 +97,36 @@ class WhatIf:
             frozenset(group for group, nodes in survivors.items() if nodes and nodes.isdisjoint(self.running)),
         )
 
-    def _has_metadata_copy(self, loss: Loss, damaged: Set[NodeId]) -> bool:
-        """Returns whether only one node is `damaged`, and a copy of its metadata outlives the loss."""
+    def _can_restore(self, loss: Loss, damaged: Set[NodeId]) -> bool:
+        """Returns whether only one node is `damaged`, and both a copy of its metadata and its key outlive the loss."""
         node, *others = damaged
-        return not others and node in self._reports and not self._reports[node].copy_devices <= loss.devices
+        if others or node not in self._reports or self._reports[node].copy_devices <= loss.devices:
+            return False
+        return self._keeps_key(loss, node)
+
+    def _keeps_key(self, loss: Loss, node: NodeId) -> bool:
+        """Returns whether the key to the node's metadata copy survives: in identity_dir, whole, or as two shares."""
+        report = self._reports[node]
+        if node not in loss.identity_dirs or report.whole_key_devices - loss.devices:
+            return True
+        disks = [self.hardware.list_disks_under([device], ()) for device in report.share_devices - loss.devices]
+        return any(a.isdisjoint(b) for a, b in combinations(disks, 2))
+
+    def _describe_key_choice(self, loss: Loss) -> Iterator[str]:
+        """Yields a sentence for each affected node whose disks are too few to keep its key both safe and secret."""
+        for node, report in self._reports.items():
+            name, key_disks = self.hardware.format_nodes([node]), list_disks(report.identity_disks)
+            exposed = [d for d in report.whole_key_devices if not self.hardware.list_disks_under([d], ()) <= key_disks]
+            if exposed and (node in loss.stopped or not loss.devices.isdisjoint(exposed)):
+                yield (
+                    f"{name} has two disks, and each has its whole key so that the other may fail; a discarded one "
+                    "reveals encrypted objects unless it is erased; a third disk splits the key"
+                )
+            elif report.copy_devices - loss.devices and not self._keeps_key(loss, node):
+                yield (
+                    f"a copy of the metadata of {name} would be left, but not its key: that is rebuilt from two data "
+                    "disks, so that one discarded disk reveals no encrypted object"
+                )
 
     def _list_access_commands(self, loss: Loss) -> tuple[str, ...]:
         """Returns the commands that give root on a survivor an operator directory, if a machine's own may be gone."""
@@ -145,20 +175,18 @@ class WhatIf:
 
     def _check_after_restoring(self, loss: Loss, damaged: Set[NodeId]) -> Iterator[Finding]:
         """Checks the needs once the `damaged` node is restored from its metadata copy. Yields nothing without one."""
-        if not self._has_metadata_copy(loss, damaged):
+        if not self._can_restore(loss, damaged):
             return
-        (node,) = damaged
         (name,) = self.hardware.list_names(damaged)
-        has_all_devices = self.hardware.list_devices(damaged) <= self.readable - loss.devices
-        restore = f"dwd restore-metadata {CONFIG_OPTION}" + ("" if has_all_devices else " --force")
-        if node in loss.identity_dirs:
-            text = f"{name} can be restored from the copy on its devices only with a sealing.key that you have saved"
-            outcome, command = Outcome.UNKNOWN, f"{restore} --key sealing.key # on {name}"
-        else:
-            text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
-            outcome, command = Outcome.RECOVERABLE, f"{restore} # on {name}"
-        commands = (command, f"systemctl start dwd # on {name}")
-        yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=commands)
+        replaced = self.hardware.select_disks(data_dirs=loss.data_dirs).devices
+        has_all_devices = self.hardware.list_devices(damaged) - replaced <= self.readable - loss.devices
+        has_all_nodes = not loss.nodes and len(self.running) == len(self.snapshot.topology.nodes)
+        text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
+        commands: tuple[str, ...] = (f"systemctl start dwd # on {name}, {WITH_EMPTY_DISK}",)
+        if not (has_all_devices and has_all_nodes):  # a start would wait for what may have later changes
+            restore = f"dwd restore-metadata {CONFIG_OPTION}" + ("" if has_all_devices else " --force")
+            commands = (f"{restore} # on {name}, {WITH_EMPTY_DISK}", f"systemctl start dwd # on {name}")
+        yield Finding(outcome=Outcome.RECOVERABLE, need=Need.METADATA, text=text, commands=commands)
         yield from self._check_without(loss, loss.nodes)
 
     def _check_keys(self, stopped: Set[NodeId]) -> Iterator[Finding]:

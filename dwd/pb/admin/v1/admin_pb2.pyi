@@ -456,6 +456,8 @@ class NodeStorage(_message.Message):
     KEY_DISKS_FIELD_NUMBER: _builtins.int
     KEYRING_VERSION_FIELD_NUMBER: _builtins.int
     METADATA_COPIES_FIELD_NUMBER: _builtins.int
+    KEY_SHARES_FIELD_NUMBER: _builtins.int
+    WHOLE_KEYS_FIELD_NUMBER: _builtins.int
     machine: _builtins.str
     """Equal for nodes that run under one kernel. Empty if unknown."""
     keyring_version: _builtins.int
@@ -472,6 +474,14 @@ class NodeStorage(_message.Message):
     def metadata_copies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the devices that have a current copy of the node's metadata."""
 
+    @_builtins.property
+    def key_shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the devices with shares of the key to that copy. Any two on different disks rebuild the key."""
+
+    @_builtins.property
+    def whole_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the devices that have that key whole."""
+
     def __init__(
         self,
         *,
@@ -480,10 +490,12 @@ class NodeStorage(_message.Message):
         key_disks: _abc.Iterable[Global___DiskSet] | None = ...,
         keyring_version: _builtins.int = ...,
         metadata_copies: _abc.Iterable[_builtins.str] | None = ...,
+        key_shares: _abc.Iterable[_builtins.str] | None = ...,
+        whole_keys: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_disks", b"data_disks", "key_disks", b"key_disks", "keyring_version", b"keyring_version", "machine", b"machine", "metadata_copies", b"metadata_copies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_disks", b"data_disks", "key_disks", b"key_disks", "key_shares", b"key_shares", "keyring_version", b"keyring_version", "machine", b"machine", "metadata_copies", b"metadata_copies", "whole_keys", b"whole_keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

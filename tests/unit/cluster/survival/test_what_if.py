@@ -16,7 +16,7 @@ from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.single_losses import judge_single_losses
 from dwd.cluster.survival.core.verdict import Outcome
-from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.cluster.survival.core.what_if import WITH_EMPTY_DISK, WhatIf
 from dwd.features.alerting.signals.losses import judge_redundant_data
 from dwd.meta.core.control.rows import DeviceState
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -165,13 +165,21 @@ async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy
         return WhatIf(change_node(snapshot, 1, **facts)).ask(Loss(), data_dirs=[1])
 
     assert ask().outcome is Outcome.LOST
-    assert ask(copy_devices=frozenset({100})).outcome is Outcome.UNKNOWN
-    verdict = ask(copy_devices=frozenset({100}), identity_disks=())
-    assert verdict.outcome is Outcome.RECOVERABLE
-    assert verdict.commands == (
-        "dwd restore-metadata --config /etc/dwd/dwd.toml # on n1",
-        "systemctl start dwd # on n1",
-    )
+    copy, both = frozenset({100}), frozenset({100, 101})
+    without_key = ask(copy_devices=copy, share_devices=copy)
+    assert without_key.outcome is Outcome.LOST
+    assert "but not its key" in without_key.notes[-1]
+    for facts in ({"identity_disks": ()}, {"share_devices": both}, {"whole_key_devices": copy}):
+        verdict = ask(copy_devices=copy, **facts)
+        assert verdict.outcome is Outcome.RECOVERABLE
+        assert verdict.commands == (f"systemctl start dwd # on n1, {WITH_EMPTY_DISK}",)
+        assert ("reveals encrypted objects" in str(verdict.notes)) == ("whole_key_devices" in facts)
+
+
+async def test_key_is_lost_when_only_one_disk_with_shares_survives():
+    snapshot, both = (await build_world(1, disks=(1, 2))).take_snapshot(), frozenset({100, 101})
+    what_if = WhatIf(change_node(snapshot, 1, copy_devices=both, share_devices=both))
+    assert what_if.ask(Loss(), devices=[101], data_dirs=[1]).outcome is Outcome.LOST
 
 
 @pytest.mark.parametrize("is_dead_already", [True, False])
@@ -181,7 +189,7 @@ async def test_restore_needs_force_when_a_data_disk_is_dead_too(is_dead_already)
         world.set_device_state(101, DeviceState.FAILED)
     snapshot = change_node(world.take_snapshot(), 1, copy_devices=frozenset({100}), identity_disks=())
     verdict = WhatIf(snapshot).ask(Loss(), devices=[] if is_dead_already else [101], data_dirs=[1])
-    assert verdict.commands[0] == "dwd restore-metadata --config /etc/dwd/dwd.toml --force # on n1"
+    assert verdict.commands[0] == f"dwd restore-metadata --config /etc/dwd/dwd.toml --force # on n1, {WITH_EMPTY_DISK}"
 
 
 async def test_devices_outlive_the_metadata_disk_of_their_node():
