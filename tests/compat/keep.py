@@ -26,7 +26,7 @@ from tests.compat.make_data import MAKERS
 from tests.compat.releases import KEPT, STATE_HASHES, SURFACE
 
 ROOT = Path(__file__).resolve().parents[2]
-DAYS_BEHIND = 700
+SECONDS_BEHIND = 700 * 86_400
 SLEEP = "import select, time\ntime.sleep = lambda seconds: select.select((), (), (), seconds) and None\n"
 """Under libfaketime 0.9.10, the `time.sleep` of Python 3.11 fails with EINVAL."""
 
@@ -63,14 +63,19 @@ def _install_locked(source: Path) -> None:
 
 def _keep_data(source: Path, archive: Path) -> None:
     """The data names its directory, so that has a name which says nothing about this machine."""
-    with tempfile.TemporaryDirectory(prefix="dwd-", dir="/tmp") as data, tempfile.TemporaryDirectory() as site:
-        for folder in (source, Path(site)):
-            (folder / "sitecustomize.py").write_text(SLEEP)
-        env = {"PYTHONPATH": site, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
-        behind = ("faketime", "-m", "-f", f"-{DAYS_BEHIND}d")
-        making = (sys.executable, "-m", "tests.compat.make_data", archive.name, str(source), data)
-        subprocess.run([*behind, *making], cwd=ROOT, env=os.environ | env, check=True)
+    (source / "sitecustomize.py").write_text(SLEEP)
+    with tempfile.TemporaryDirectory(prefix="dwd-", dir="/tmp") as data:
+        run_behind(SECONDS_BEHIND, "tests.compat.make_data", archive.name, str(source), data)
         _pack(Path(data), archive)
+
+
+def run_behind(seconds: int, module: str, *arguments: str) -> None:
+    """Runs a module, and the daemons that it starts, under a clock that is behind. Raises CalledProcessError."""
+    with tempfile.TemporaryDirectory() as site:
+        (Path(site) / "sitecustomize.py").write_text(SLEEP)
+        env = {"PYTHONPATH": site, "FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+        command = ("faketime", "-m", "-f", f"-{seconds}", sys.executable, "-m", module, *arguments)
+        subprocess.run(command, cwd=ROOT, env=os.environ | env, check=True)
 
 
 def _pack(data: Path, archive: Path) -> None:

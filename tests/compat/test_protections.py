@@ -5,19 +5,17 @@ The kept data of that release has none, so its own code makes them now.
 
 from __future__ import annotations
 
-import compileall
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from dwd.base.releases import THIS_SERIES
-from perf.upgrade import wheels
 from tests.compat.regions import Region
 from tests.support.daemons.harness import until
 from tests.support.daemons.observations import refusal
 from tests.support.daemons.stored_data import finalize, running
-from tests.support.daemons.upgrading import require_tag
+from tests.support.daemons.upgrading import export_release
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PROTECTING = (
@@ -42,10 +40,7 @@ def require_enforced(s3: Any) -> None:
 
 
 def test_protections_of_1_1_are_whole_after_the_upgrade_and_outlive_their_buckets(tmp_path: Path) -> None:
-    (source := tmp_path / "tagged").mkdir()
-    wheels.export_commit(require_tag("1.1.0"), source)
-    compileall.compile_dir(source, quiet=1)
-    region = Region(tmp_path / "node", source=source)
+    region = Region(tmp_path / "node", source=export_release("1.1.0", tmp_path / "tagged"))
     region.init()
     with running([region]):
         s3 = region.client(region.s3_settings())

@@ -16,14 +16,17 @@ import pytest
 
 from dwctl.dev.layout import free_ports
 from dwd.base.releases import THIS_SERIES, Release
+from dwd.meta.core.versions import OLDEST_SERVED
+from dwd.runtime.clock import SystemClock
 from perf.upgrade import wheels
 from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4, contents_1_5
+from tests.compat.keep import run_behind
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
-from tests.compat.releases import KEPT, RELEASES, STORES, SURFACE
+from tests.compat.releases import DATA, KEPT, RELEASES, STORES, SURFACE
 from tests.support.daemons.clients import SIZES, client_at, content, verify
 from tests.support.daemons.harness import Cluster, until
-from tests.support.daemons.stored_data import finalize, running
-from tests.support.daemons.upgrading import require_tag
+from tests.support.daemons.stored_data import await_version, finalize, hashes_of_files, running
+from tests.support.daemons.upgrading import export_release
 
 pytestmark = pytest.mark.integration
 WITH_BACKUPS = RELEASES[1:]
@@ -38,14 +41,19 @@ def next_series(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return source
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize(
+    "store",
+    [pytest.param(store, marks=pytest.mark.slow if store.endswith(DATA) else pytest.mark.campaign) for store in STORES],
+)
 def test_data_of_a_release_is_read_written_and_finalised(store: str, tmp_path: Path) -> None:
     release, archive_name = store.split("/")
     facts = unpack(release, tmp_path, archive_name)
     regions = relocated(tmp_path, facts)
     with running(regions, expired=True):
+        for region in regions:
+            await_version(region, OLDEST_SERVED)
         require_usable(regions, facts, THIS_SERIES.version)
+        require_trash(regions[0], facts)
         require_standard_metrics(regions[0])
 
 
@@ -70,9 +78,21 @@ def test_metadata_is_restored_from_the_copy_that_a_release_left_on_its_devices(r
 
 
 @pytest.mark.campaign
-@pytest.mark.parametrize(("release", "quotient"), [("1.1.0", 3.5), ("1.2.0", 3), ("1.3.0", 3)])
-def test_upgraded_cluster_keeps_its_sql_dialect(release: str, quotient: float, tmp_path: Path) -> None:
-    facts = unpack(release, tmp_path)
+@pytest.mark.skipif(shutil.which("faketime") is None, reason="needs faketime")
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("1.5.0") :])
+def test_trash_of_a_release_is_restored(release: str, tmp_path: Path) -> None:
+    age_ms = SystemClock().unix_ms() - unpack(release, tmp_path / "facts")["unix_ms"]
+    run_behind(age_ms // 1000, "tests.compat.restore_trash", release, str(tmp_path / "data"))
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(
+    ("store", "quotient"), [("1.1.0/data.tar.xz", 3), ("1.4.0/data.tar.xz", 3), ("1.5.0/upgraded.tar.xz", 3.5)]
+)
+def test_upgraded_store_gets_the_sql_dialect_of_a_new_one(store: str, quotient: float, tmp_path: Path) -> None:
+    """`quotient` is the result before finalizing. Release 1.5 has stored the former dialect in one of these stores."""
+    release, archive_name = store.split("/")
+    facts = unpack(release, tmp_path, archive_name)
     regions = relocated(tmp_path, facts)
     key, address = facts["key"], f"127.0.0.1:{free_ports(1)[0]}"
     section, config = f'[postgres]\nenabled = true\nlisten = "{address}"\n', regions[0].config
@@ -84,10 +104,12 @@ def test_upgraded_cluster_keeps_its_sql_dialect(release: str, quotient: float, t
 
     with running(regions, expired=True):
         assert divide() == (quotient,)
+        plan = regions[0].dwctl("upgrade", "finalize", "--dry-run").good().out
+        assert ("change sql.postgres_dialect" in plan) == (quotient != 3)
         finalize(regions[0], THIS_SERIES.version)
-        assert divide() == (quotient,)
-        regions[0].dwctl("settings", "set", "sql.postgres_dialect", "postgres").good()
         assert divide() == (3,)
+        regions[0].dwctl("settings", "set", "sql.postgres_dialect", "duckdb").good()
+        assert divide() == (3.5,)
 
 
 @pytest.mark.campaign
@@ -122,12 +144,9 @@ def test_next_series_restores_the_backup_of_every_release(release: str, next_ser
 @pytest.mark.campaign
 @pytest.mark.parametrize("release", wheels.COMMITS)
 def test_three_stopped_nodes_skip_a_series(release: str, next_series: Path, tmp_path: Path) -> None:
-    """The kept clusters have one node, so this one is made now, by the past release."""
+    """Most releases have no kept cluster of three nodes, so the past release makes one now."""
     cluster = Cluster(tmp_path / "cluster", 3, profile="rs-2-1")
-    cluster.source = tmp_path / "tagged"
-    cluster.source.mkdir()
-    wheels.export_commit(require_tag(release), cluster.source)
-    compileall.compile_dir(cluster.source, quiet=1)
+    cluster.source = export_release(release, tmp_path / "tagged")
     try:
         s3 = client_at(cluster.up().document["s3"], cluster.document["s3"]["endpoint"], read_seconds=60)
         s3.create_bucket(Bucket="skipping")
@@ -186,6 +205,13 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
     if "audit" in facts:
         require_locks(s3)
         require_audit_log(first, facts)
+
+
+def require_trash(region: Region, facts: dict[str, Any]) -> None:
+    """The store has a trash as a new one does, and what `require_usable` has deleted comes back from it."""
+    region.dwctl("trash", "restore", "encrypted", "large", "--yes").good()
+    restored = region.client(facts["key"]).get_object(Bucket="encrypted", Key="large")["Body"].read()
+    assert restored == contents.body("encryptedlarge", contents.LARGE_BYTES)
 
 
 def require_restorable(release: str, root: Path, source: Path | None) -> None:
@@ -248,7 +274,3 @@ def require_standard_metrics(region: Region) -> None:
     surface = lzma.decompress((KEPT / RELEASES[-1] / SURFACE).read_bytes()).decode()
     promised = set(re.findall(r"^metric ((?:process|python)_\w+) is a", surface, re.MULTILINE))
     assert promised <= set(re.findall(r"^\w+", region.metrics(), re.MULTILINE))
-
-
-def hashes_of_files(root: Path) -> dict[Path, str]:
-    return {path: hashlib.sha256(path.read_bytes()).hexdigest() for path in root.rglob("*") if path.is_file()}

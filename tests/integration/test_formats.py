@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import compileall
 import json
 import shutil
 from concurrent.futures import ThreadPoolExecutor
@@ -17,12 +16,12 @@ import pytest
 from dwd.base.releases import THIS, THIS_SERIES
 from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.os_files import OsFiles
-from perf.upgrade.wheels import COMMITS, ROOT, TAGGED, export_commit
+from perf.upgrade.wheels import COMMITS, ROOT, TAGGED
 from tests.golden import nodes as golden
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import run, until
 from tests.support.daemons.install import Node
-from tests.support.daemons.upgrading import require_tag
+from tests.support.daemons.upgrading import export_release
 from tests.support.features import offline_samples as samples
 
 pytestmark = pytest.mark.campaign
@@ -36,10 +35,7 @@ def past(request: pytest.FixtureRequest) -> str:
 @pytest.fixture(scope="module")
 def tagged(past: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The source of that release."""
-    source = tmp_path_factory.mktemp("tagged")
-    export_commit(require_tag(past), source)
-    compileall.compile_dir(source, quiet=1)
-    return source
+    return export_release(past, tmp_path_factory.mktemp("tagged"))
 
 
 def from_golden(release: str, root: Path) -> tuple[Node, Any]:

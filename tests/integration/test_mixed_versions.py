@@ -4,7 +4,6 @@ either role, all the way of an upgrade. The earlier source comes out of git and 
 
 from __future__ import annotations
 
-import compileall
 import itertools
 import json
 from collections.abc import Callable, Iterator
@@ -18,12 +17,12 @@ from botocore.exceptions import ClientError
 
 from dwd.base.exits import Exit
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
-from perf.upgrade.wheels import export_commit
+from perf.upgrade.wheels import TAGGED
 from tests.support.daemons.clients import SIZES, Load, bucket, client_at, content, verify
 from tests.support.daemons.harness import Cluster, empty, until
 from tests.support.daemons.install import Node
 from tests.support.daemons.snapshots import AWAY, BODY_BYTES, catch_up_by_snapshot, write
-from tests.support.daemons.upgrading import obeying_switch, require_tag
+from tests.support.daemons.upgrading import export_release, obeying_switch
 
 GROUPS = (0, 1)
 """Control and the first shard."""
@@ -34,7 +33,7 @@ UNFINALIZED = [PREVIOUS_SERIES.version] * 3
 
 @pytest.fixture(scope="session")
 def tagged_source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return source_of(require_tag(), tmp_path_factory.mktemp("earlier"))
+    return export_release(TAGGED, tmp_path_factory.mktemp("earlier"))
 
 
 @pytest.fixture
@@ -42,13 +41,6 @@ def earlier(tagged_source: Path) -> Iterator[Path]:
     """The source of the tagged release. The daemons of both releases run child processes."""
     with obeying_switch():
         yield tagged_source
-
-
-def source_of(commit: str, root: Path) -> Path:
-    export_commit(commit, root)
-    for package in ("dwd", "dwctl"):  # where Python may not cache, each start would compile them again
-        compileall.compile_dir(root / package, quiet=1)
-    return root
 
 
 class Mixed:

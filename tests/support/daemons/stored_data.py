@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 from tests.compat.regions import Region
-from tests.support.daemons.harness import Ran, until
+from tests.support.daemons.harness import until
 
 SHORT_CERTIFICATE = "cannot renew this node's certificate"
 """A daemon logs this when it starts with a recovered certificate, which lasts one day."""
@@ -35,21 +37,23 @@ def recover_identity(region: Region) -> None:
 
 
 def issue_operator(region: Region, name: str) -> None:
-    """A node on the data of 0.1.0 is ready a moment before it activates the version that has operators."""
-
-    def attempt() -> Ran | None:
-        ran = region.dwd("operator-issue", name, "--role", "admin", "--out", str(region.operator))
-        return None if "meta.version_needed" in ran.err else ran
-
-    until("the version is active", attempt).good()
+    region.dwd("operator-issue", name, "--role", "admin", "--out", str(region.operator)).good()
 
 
 def finalize(region: Region, version: int) -> None:
+    if json.loads((region.data / "node.json").read_text()).get("version") != version:
+        until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
+    await_version(region, version)
+
+
+def await_version(region: Region, version: int) -> None:
     """On the data of 0.1.0, the group of the audit log may be founded meanwhile. It then follows by itself."""
 
     def versions() -> set[int]:
         return {group["version"] for group in region.dwctl("raft", "status").good().json["groups"]}
 
-    if json.loads((region.data / "node.json").read_text()).get("version") != version:
-        until("it is finalised", lambda: region.dwctl("upgrade", "finalize", "--yes").good())
-    until("every group has the new version", lambda: versions() == {version})
+    until(f"every group has version {version}", lambda: versions() == {version})
+
+
+def hashes_of_files(root: Path) -> dict[Path, str]:
+    return {path: hashlib.sha256(path.read_bytes()).hexdigest() for path in root.rglob("*") if path.is_file()}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -66,6 +67,14 @@ def require_tag(release: str = wheels.TAGGED) -> str:
         return wheels.tagged_commit(release)
     except wheels.NotBuilt as error:
         pytest.skip(str(error))
+
+
+def export_release(release: str, target: Path) -> Path:
+    """Writes the source of a past release into `target`, and returns that. Skips the test like `require_tag`."""
+    target.mkdir(exist_ok=True)
+    wheels.export_commit(require_tag(release), target)
+    compileall.compile_dir(target, quiet=1)  # where Python may not cache, each start would compile it again
+    return target
 
 
 def eventually(what: str, probe: Callable[[], T]) -> T:
