@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
+from dwd.base.parse_limits import count_values
 from dwd.base.step_titles import step_title
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
@@ -28,6 +29,7 @@ They exceed PLAN_SECONDS because planning an upgrade tests the new release on ev
 """
 HASH_CHARS_SHOWN = 16
 JOBS_NAMED_MAX = 5
+PLAN_VALUES_MAX = 1_000_000
 _HASH = re.compile(r"[0-9a-f]{8,64}")
 
 
@@ -67,8 +69,8 @@ def read_approved_plan(given: str) -> Agreed:
     if _HASH.fullmatch(given):
         return Agreed(hash=given)
     with suppress(OSError, ValueError, LookupError, TypeError, RecursionError):
-        plan = json.loads(read_text(Path(given), bytes_max=16 * MIB))
-        if _HASH.fullmatch(plan["hash"]):
+        text = read_text(Path(given), bytes_max=16 * MIB)
+        if count_values(text) <= PLAN_VALUES_MAX and _HASH.fullmatch((plan := json.loads(text))["hash"]):
             return Agreed(hash=plan["hash"], lines=_list_stable_lines(plan["lines"], plan["warnings"], plan["steps"]))
     raise InvalidArgument(
         "dwctl.not_a_plan",

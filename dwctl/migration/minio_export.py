@@ -18,11 +18,17 @@ from typing import Any
 from dwctl.files import convert_file_errors
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB, format_bytes
-from dwd.base.user_files import decode, read_text
+from dwd.base.user_files import decode, read_bytes
+from dwd.base.zip_files import UnsupportedArchive, open_zip
 
 BYTES_MAX = 256 * MIB
 """The maximum unpacked size of an export."""
+VALUES_MAX = 3_000_000
+"""The most JSON values in one file of an export. A service account takes about 30."""
+DIRECTORY_BYTES_MAX = 64 * MIB
+"""The limit on the archive's list of files. A bucket takes about 500 bytes of it."""
 BUCKET_FILES = frozenset(
     {
         "bucket-encryption.xml",
@@ -168,11 +174,23 @@ def _read_files(path: Path) -> dict[PurePosixPath, str]:
     if path.is_dir():
         paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if file.is_file()}
         _require_within_size_limit(sum(file.stat().st_size for file in paths.values()))
-        return {name: read_text(file, bytes_max=BYTES_MAX) for name, file in paths.items() if _is_export_file(name)}
-    with zipfile.ZipFile(path) as archive:
+        exported = {name: file for name, file in paths.items() if _is_export_file(name)}
+        return {name: _decode_file(read_bytes(file, bytes_max=BYTES_MAX)) for name, file in exported.items()}
+    with open_zip(path, directory_bytes_max=DIRECTORY_BYTES_MAX) as archive:
         members = {PurePosixPath(file.filename.replace("\\", "/")): file for file in archive.infolist()}
         _require_within_size_limit(sum(file.file_size for file in members.values()))
-        return {name: decode(archive.read(file)) for name, file in members.items() if _is_export_file(name)}
+        return {name: _read_member(archive, file) for name, file in members.items() if _is_export_file(name)}
+
+
+def _read_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> str:
+    with archive.open(member) as stream:
+        return _decode_file(stream.read(member.file_size + 1))
+
+
+def _decode_file(content: bytes) -> str:
+    if count_values(content) > VALUES_MAX:
+        raise InvalidArgument("migrate.export", f"a file of an export can hold at most {VALUES_MAX:,} values")
+    return decode(content)
 
 
 def _is_export_file(name: PurePosixPath) -> bool:
@@ -192,6 +210,8 @@ def _translate_errors(path: Path, command: str) -> Iterator[None]:
             yield
     except KeyError as error:
         why = f"it lacks {error.args[0]}"
+    except UnsupportedArchive as error:
+        why = str(error)
     except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError):
         why = "it is not a ZIP archive, or is damaged or encrypted"
     except (ValueError, TypeError, AttributeError, OverflowError):

@@ -16,6 +16,8 @@ from dataclasses import field
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 
+LINES_MAX = 50_000
+"""The time that `configparser` needs grows with the square of the number of malformed lines."""
 DEFAULT_PROFILE = "default"
 CREDENTIALS_FILE, CONFIG_FILE = ("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")
 """Each file's environment variable, and its default path under the home directory."""
@@ -82,6 +84,9 @@ def _config_section_name(profile: str) -> str:
 
 
 def _parse_section(text: str, name: str) -> dict[str, str]:
+    if text.count("\n") > LINES_MAX:
+        message = f"an AWS profile file has more than {LINES_MAX:,} lines"
+        raise InvalidArgument("aws.profile", message, hint="check that this is the right file")
     parser = configparser.RawConfigParser(default_section="", strict=False)
     try:
         parser.read_string(text)

@@ -43,7 +43,11 @@ Source = Path | str
 def read_bytes(source: Source, *, bytes_max: int = BYTES_MAX) -> bytes:
     """Returns the content byte for byte, which is what checking a signature requires."""
     with _open_source(source) as stream:
-        return _check_size(stream.read(bytes_max + 1), bytes_max)
+        pieces = [stream.read(MIB)]  # one read would reserve all of `bytes_max`
+        while len(pieces[-1]) == MIB and len(pieces) * MIB <= bytes_max:
+            pieces.append(stream.read(MIB))
+    _check_size(sum(map(len, pieces)), bytes_max)
+    return b"".join(pieces)
 
 
 def read_text(source: Source, *, bytes_max: int = BYTES_MAX) -> str:
@@ -92,7 +96,8 @@ def read_secret(source: Source, *, whole: bool = False, key_id: str = "") -> str
             if not choose_encoding(content).startswith("utf-8"):  # there a line end has several bytes
                 content += stream.read(BYTES_MAX)
             rest = stream.read(BYTES_MAX) if source != STANDARD_INPUT and stream.seekable() else b""
-        text = _normalize_newlines(decode(_check_size(content, BYTES_MAX)))
+        _check_size(len(content), BYTES_MAX)
+        text = _normalize_newlines(decode(content))
         if _CREDENTIALS.search(text + rest.decode(errors="replace")):
             raise OSError(errno.EINVAL, "it is a credentials file with field names; put only the secret into a file")
         secret = text.partition("\n")[0].strip()
@@ -134,10 +139,9 @@ def _open_source(source: Source) -> AbstractContextManager[BinaryIO]:
     return nullcontext(sys.stdin.buffer)
 
 
-def _check_size(content: bytes, bytes_max: int) -> bytes:
-    if len(content) > bytes_max:
+def _check_size(size: int, bytes_max: int) -> None:
+    if size > bytes_max:
         raise OSError(errno.EFBIG, f"the file is too large: the limit is {format_bytes(bytes_max)}")
-    return content
 
 
 def _normalize_newlines(text: str) -> str:

@@ -17,11 +17,15 @@ from dwd.base.cluster_file.problems import explain_errors
 from dwd.base.cluster_file.reader import read_source
 from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning, parse_object_lock
 from dwd.base.cluster_file.spellings import normalize_spelling
+from dwd.base.cluster_file.transfer import ENTRY_VALUES_MAX
 from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.units import MIB
 
 _XML_PROBLEM = re.compile(r"^The XML .*? \(why (.*)\)$")
 """Matches a node's verdict on malformed XML. Only its reason is shown, because the user may have written YAML."""
+FILE_BYTES_MAX = 7 * MIB
+"""Enough for 1,000 lifecycle rules as indented JSON in UTF-16."""
 _STATES = ("enabled", "suspended")
 
 
@@ -89,10 +93,10 @@ def _build_object_lock_document(text: str) -> str:
 def _read_document(kind: str, source: str) -> str:
     if source == "none":
         return ""
-    name, text = read_source(source)
+    name, text = read_source(source, FILE_BYTES_MAX)
     if text.lstrip().startswith("{" if kind == "policy" else "<"):
         return text
-    documents = list(parse_documents(text, name))
+    documents = list(parse_documents(text, name, ENTRY_VALUES_MAX))
     if len(documents) != 1:
         raise build_config_error(name, "expected one document", f"to remove the configuration, pass --{kind} none")
     value, lines = documents[0]
@@ -105,7 +109,7 @@ def _read_document(kind: str, source: str) -> str:
         problem = max(explain_errors(error, model.model_json_schema()), key=lambda problem: problem.path in lines)
         line = lines.get(problem.path) or lines.get(problem.path[:-1], 1)
         raise build_config_error(
-            f"{name}:{line}", f"{'.'.join(problem.path)}: {problem.message}", problem.hint
+            f"{name}:{line}", f"{'.'.join(problem.path)}: {problem.message}".removeprefix(": "), problem.hint
         ) from None
     if isinstance(rules, Lifecycle) and rules.TransitionDefaultMinimumObjectSize:
         message = "this command cannot set TransitionDefaultMinimumObjectSize"

@@ -8,6 +8,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
 from dwd.base.frozen import frozen
+from dwd.base.parse_limits import list_errors
 
 if TYPE_CHECKING:
     from pydantic import ValidationError
@@ -51,7 +52,7 @@ def suggest_spelling(word: str, choices: Iterable[str], otherwise: str = "") -> 
 
 def explain_errors(error: ValidationError, schema: Mapping[str, Any], start: KeyPath = ()) -> Iterator[Problem]:
     """Translates pydantic's errors. `schema` is the JSON Schema of what was validated."""
-    for detail in error.errors()[:PROBLEMS_MAX]:
+    for detail in list_errors(error)[:PROBLEMS_MAX]:
         location = tuple(map(str, detail["loc"]))
         message, hint = _TEXTS.get(detail["type"], (detail["msg"].removeprefix("Value error, "), SCHEMA_HINT))
         if detail["type"] == "extra_forbidden":

@@ -10,9 +10,10 @@ from typing import Any
 
 from dwd.base import user_files
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest_spelling
-from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, pack_content
+from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, pack_content, require_within_limits
 from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import InvalidArgument
+from dwd.base.parse_limits import count_values
 
 _SUFFIXES = (".yaml", ".yml", ".json")
 _SOURCES = ("from_env", "from_file")
@@ -24,6 +25,7 @@ class ClusterFiles:
     def __init__(self) -> None:
         self.sections: dict[str, dict[str, Any]] = {}
         self.places: dict[KeyPath, tuple[str, int]] = {}
+        self._content_bytes = self._values = 0
 
     def add_file(self, source: user_files.Source) -> None:
         """Adds a file's entries. Raises InvalidArgument, also for an empty file, which a failed command may leave."""
@@ -33,6 +35,7 @@ class ClusterFiles:
                 name, "the file is empty", "restore or remove it; `dwctl export` prints a cluster file"
             )
         for document, lines in parse_documents(text, name):
+            self._count_toward_limits(document)
             if not isinstance(document, dict):
                 raise build_config_error(
                     f"{name}:{lines[()]}", "expected sections", "begin with a line such as `buckets:`"
@@ -69,6 +72,13 @@ class ClusterFiles:
         if lines:
             message = "\n".join(["the configuration is invalid, so nothing was changed:", *lines])
             raise InvalidArgument("config.invalid", message, hint="correct these lines, and retry")
+
+    def _count_toward_limits(self, document: object) -> None:
+        """Adds up the documents, so that a folder is refused at the first file that exceeds a limit."""
+        content = json.dumps(document, separators=(",", ":"))
+        self._content_bytes += len(content)
+        self._values += count_values(content)
+        require_within_limits(self._content_bytes, self._values)
 
     def _add_section(self, section: str, entries: object, folder: Path) -> None:
         if not isinstance(entries, dict):
@@ -130,11 +140,11 @@ def read_files(sources: Iterable[user_files.Source]) -> ClusterFiles:
     return files
 
 
-def read_source(source: user_files.Source) -> tuple[str, str]:
+def read_source(source: user_files.Source, bytes_max: int = 4 * CONTENT_BYTES_MAX) -> tuple[str, str]:
     """Reads a file or standard input. Returns its display name and its text. Raises InvalidArgument."""
     name = "<stdin>" if source == user_files.STANDARD_INPUT else str(source)
     try:
-        return name, user_files.read_text(source, bytes_max=4 * CONTENT_BYTES_MAX)
+        return name, user_files.read_text(source, bytes_max=bytes_max)
     except OSError as error:
         raise build_config_error(name, str(error.strerror), "check the path and the file") from None
 

@@ -7,16 +7,16 @@ from typing import Any
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import MESSAGE_BYTES_MAX
+from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB, format_bytes
 
 CONTENT_BYTES_MAX = 32 * MIB
 PAYLOAD_BYTES_MAX = MESSAGE_BYTES_MAX - MIB
 """The maximum size of the configuration in a message. The rest is left for other fields, such as `notes`."""
-DELIMITERS_MAX = 3_000_000
-"""The maximum number of commas and opening brackets in the JSON.
-
-This bounds memory use, because a short value takes many times its length once it is parsed.
-"""
+VALUES_MAX = 3_000_000
+"""The most values in a configuration: 30 for each bucket of a full cluster."""
+ENTRY_VALUES_MAX = 100_000
+"""The most values in one entry. A bucket with 1,000 lifecycle rules of ten tags each has about half as many."""
 
 
 def pack_content(text: str) -> dict[str, Any]:
@@ -35,7 +35,7 @@ def pack_content(text: str) -> dict[str, Any]:
 def unpack_content(text: str, compressed: bytes) -> bytes:
     """Returns the JSON from a message's `content` or `compressed_content` field. Raises InvalidArgument."""
     if not compressed:
-        return text.encode()
+        return _check_size(text.encode())
     inflater = zlib.decompressobj()
     try:
         content = _check_size(inflater.decompress(compressed, CONTENT_BYTES_MAX + 1))
@@ -52,9 +52,14 @@ def build_size_error(limit: str) -> InvalidArgument:
     return InvalidArgument("config.too_large", f"the configuration exceeds {limit}", hint=hint)
 
 
-def _check_size(content: bytes) -> bytes:
-    if len(content) > CONTENT_BYTES_MAX:
+def require_within_limits(content_bytes: int, values: int) -> None:
+    """Raises InvalidArgument if JSON of this size is too large for one run."""
+    if content_bytes > CONTENT_BYTES_MAX:
         raise build_size_error(format_bytes(CONTENT_BYTES_MAX))
-    if sum(map(content.count, b",[{")) > DELIMITERS_MAX:
-        raise build_size_error(f"{DELIMITERS_MAX:,} values")
+    if values > VALUES_MAX:
+        raise build_size_error(f"{VALUES_MAX:,} values")
+
+
+def _check_size(content: bytes) -> bytes:
+    require_within_limits(len(content), count_values(content))
     return content

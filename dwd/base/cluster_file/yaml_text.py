@@ -9,21 +9,28 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import Any, NamedTuple
 
 import yaml
 
 from dwd.base.cluster_file.problems import KeyPath
-from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, DELIMITERS_MAX
+from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, VALUES_MAX
 from dwd.base.errors import InvalidArgument
+from dwd.base.parse_limits import count_values
 
 DEPTH_MAX = 64
+LOCATED_DEPTH_MAX = 10
+"""Deeper keys are reported on the line of an ancestor, because each recorded key holds its whole path."""
 EXPANDED_CHARACTERS_MAX = 16_000_000
 """The limit on the expanded size of one document's aliases."""
 Lines = dict[KeyPath, int]
 _WORDS = {"true": True, "false": False, "null": None, "~": None, "": None}
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,19})(?:\.[0-9]{1,20})?(?:e[-+][0-9]{2,3})?")
 _ESCAPE = re.compile(r"\\\\|(\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2})", re.IGNORECASE)
+_LINE = re.compile("^.*$", re.MULTILINE)
+_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _SYNTAX_HINT = "indent with spaces, close each bracket and quote, and put special characters in single quotes"
 
 
@@ -35,12 +42,14 @@ class _Size(NamedTuple):
     depth: int = 0
 
 
-def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
-    """Yields each document that is not empty. Raises InvalidArgument."""
+def parse_documents(text: str, source: str, values_max: int = VALUES_MAX) -> Iterator[tuple[Any, Lines]]:
+    """Yields each document that is not empty. Raises InvalidArgument, for too many values before building any."""
     _refuse_foreign_syntax(text, f"{source}:1")
-    text = _join_surrogates(text)
-    events = iter(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
-    builder = _Builder(events, source)
+    text = _join_surrogates(text, values_max)
+    if len(text) > values_max:
+        _refuse_too_many_values(text, source, values_max)
+    events = iter(yaml.parse(text, Loader=_LOADER))
+    builder = _Builder(events, source, values_max)
     try:
         for event in events:
             if isinstance(event, yaml.DocumentStartEvent) and (document := builder.build_document()) is not None:
@@ -48,7 +57,8 @@ def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         begun = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
-        for number, content in list(enumerate(text.split("\n"), start=1))[max(0, line - 2) : line]:
+        for number, match in islice(enumerate(_LINE.finditer(text), start=1), max(0, line - 2), line):
+            content = match[0]
             _refuse_foreign_syntax(content.lstrip(), f"{source}:{number}")
             if "\t" in content or "\xa0" in content:
                 message = "invalid YAML: the line has a tab or a no-break space"
@@ -79,9 +89,27 @@ def build_config_error(place: str, message: str, hint: str) -> InvalidArgument:
     return InvalidArgument("config.invalid", f"{place}: {message}", hint=hint)
 
 
+def _refuse_too_many_values(text: str, source: str, values_max: int) -> None:
+    """Counts the values in constant memory. It stops at a fault of another kind, which `_Builder` reports."""
+    values, weights = 0.0, [1.0]
+    with suppress(yaml.YAMLError):
+        for event in yaml.parse(text, Loader=_LOADER):
+            if isinstance(event, yaml.NodeEvent):
+                if (values := values + weights[-1]) > values_max:
+                    message = f"{source} exceeds the limit of {values_max:,} values"
+                    hint = "check that this is the right file; apply cluster files in parts, without --prune"
+                    raise InvalidArgument("config.too_large", message, hint=hint)
+                if isinstance(event, yaml.CollectionStartEvent):
+                    weights.append(0.5 if isinstance(event, yaml.MappingStartEvent) else 1.0)  # a key and its value
+                    if len(weights) > DEPTH_MAX + 2:
+                        return
+            elif isinstance(event, yaml.CollectionEndEvent):
+                weights.pop()
+
+
 class _Builder:
-    def __init__(self, events: Iterator[Any], source: str) -> None:
-        self._events, self._source = events, source
+    def __init__(self, events: Iterator[Any], source: str, values_max: int) -> None:
+        self._events, self._source, self._values_max = events, source, values_max
         self._anchors: dict[str, Any] = {}
         self._sizes: dict[int, tuple[object, _Size]] = {}
         """The sizes by object ID. Each object is kept, so that its ID is not reused."""
@@ -97,7 +125,8 @@ class _Builder:
         return json.loads(json.dumps(document)) if self._sizes else document
 
     def build(self, event: Any, path: KeyPath) -> Any:
-        self.lines.setdefault(path, event.start_mark.line + 1)
+        if len(path) <= LOCATED_DEPTH_MAX:
+            self.lines.setdefault(path, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
             return self._resolve_alias(event, path)
         if len(path) > DEPTH_MAX:
@@ -130,13 +159,16 @@ class _Builder:
     def _build_mapping(self, path: KeyPath) -> dict[str, Any]:
         mapping: dict[str, Any] = {}
         inherited: dict[str, Any] = {}
+        key_lines: dict[str, int] = {}
         for event in self._read_children():
             if not hasattr(event, "value"):
                 raise self._build_error(event, "a key must be text", "put it in quotes")
             key = self._read_text(event)
             if key in mapping:
-                raise self._build_error(event, f"{key[:64]} is also on line {self.lines[*path, key]}", "keep only one")
-            self.lines[*path, key] = event.start_mark.line + 1
+                raise self._build_error(event, f"{key[:64]} is also on line {key_lines[key]}", "keep only one")
+            key_lines[key] = event.start_mark.line + 1
+            if len(path) < LOCATED_DEPTH_MAX:
+                self.lines[*path, key] = key_lines[key]
             value = self.build(next(self._events), (*path, key))
             if key != "<<" or event.style:
                 mapping[key] = value
@@ -155,7 +187,7 @@ class _Builder:
             raise self._build_error(alias, "the aliases are nested too deeply", f"use at most {DEPTH_MAX} levels")
         self._expanded_characters += size.characters
         self._expanded_values += size.values
-        if self._expanded_characters > self._characters_max or self._expanded_values > DELIMITERS_MAX:
+        if self._expanded_characters > self._characters_max or self._expanded_values > self._values_max:
             raise self._build_error(alias, "the aliases expand to too much text", "use fewer aliases")
         return self._anchors[alias.anchor]
 
@@ -183,9 +215,9 @@ def _refuse_foreign_syntax(line: str, place: str) -> None:
         raise build_config_error(place, "invalid YAML: // does not start a comment", "write # instead")
 
 
-def _join_surrogates(text: str) -> str:
+def _join_surrogates(text: str, values_max: int) -> str:
     """Replaces escaped surrogate pairs in JSON text with their characters, because YAML rejects them."""
-    if "\\ud" not in text.lower():
+    if ("\\ud" not in text and "\\uD" not in text) or count_values(text) > values_max:
         return text
     try:
         json.loads(text)

@@ -16,8 +16,18 @@ from pydantic import SecretStr, TypeAdapter
 from dwd.api.admin.kinds.handler import Entry, InvalidField
 from dwd.base.cluster_file.problems import REFERENCE_HINT, SECRET
 from dwd.base.cluster_file.spellings import normalize_spelling
+from dwd.base.cluster_file.transfer import ENTRY_VALUES_MAX
+from dwd.base.errors import InvalidArgument
+from dwd.base.parse_limits import count_values
 
 Fields = dict[str, str]
+
+
+def require_small_entry(content: str) -> None:
+    """Raises InvalidArgument if an entry's JSON has too many values to be validated in bounded memory."""
+    if count_values(content) > ENTRY_VALUES_MAX:
+        message = f"the entry has more than {ENTRY_VALUES_MAX:,} values"
+        raise InvalidArgument("config.too_large", message, hint="shorten its lists")
 
 
 class EntryFormat:
@@ -36,7 +46,8 @@ class EntryFormat:
         return entry
 
     def validate(self, value: Any) -> Any:
-        """Validates a JSON value as an entry. Raises InvalidField or pydantic's ValidationError."""
+        """Validates a JSON value as an entry. Raises InvalidArgument or pydantic's ValidationError."""
+        require_small_entry(json.dumps(value))
         if self._fields and isinstance(value, dict | None):
             value = {key: self._unwrap_secret(key, item) for key, item in (value or {}).items()}
             value = normalize_spelling(self._model, value)

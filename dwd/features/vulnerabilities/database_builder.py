@@ -16,8 +16,10 @@ import yaml
 from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
 from dwd.base.formats.advisories import OSV_DUMP_URL
 from dwd.base.frozen import frozen
+from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB
 from dwd.base.user_files import decode
+from dwd.base.zip_files import open_zip
 from dwd.features.vulnerabilities.core import database
 from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.osv import OsvRecord
@@ -29,6 +31,8 @@ from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 
 RECORD_BYTES_MAX = 4 * MIB
+RECORD_VALUES_MAX = 200_000
+DIRECTORY_BYTES_MAX = 64 * MIB
 DEPTH_MAX = 64
 RECORDS_MAX = 500_000
 _SUFFIXES = (".json", ".yaml")
@@ -74,7 +78,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     newest = 0
     try:
         for number, (name, content) in enumerate(_iter_record_files(dump)):
-            if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
+            if len(content) > RECORD_BYTES_MAX or count_values(content) > RECORD_VALUES_MAX or number >= RECORDS_MAX:
                 raise _make_dump_error(dump, f"the size limit was exceeded at {sanitize_text(name)}")
             text = decode(content)
             record = parse_document(
@@ -100,7 +104,7 @@ def _iter_record_files(dump: Path) -> Iterator[tuple[str, bytes]]:
                 with path.open("rb") as file:
                     yield path.name, file.read(RECORD_BYTES_MAX + 1)
         return
-    with zipfile.ZipFile(dump) as archive:
+    with open_zip(dump, directory_bytes_max=DIRECTORY_BYTES_MAX) as archive:
         for name in archive.namelist():
             if name.endswith(_SUFFIXES):
                 with archive.open(name) as member:
@@ -109,11 +113,18 @@ def _iter_record_files(dump: Path) -> Iterator[tuple[str, bytes]]:
 
 def _parse_yaml(content: str) -> object:
     """Parses YAML with all values as strings, because as a number the version 1.10 would become 1.1."""
-    depth = 0
+    values, sizes, opened = 0, dict[str | None, int](), list[tuple[str | None, int]]()
     for event in yaml.parse(content, yaml.CBaseLoader):  # the loader recurses in C, where nothing checks the stack
-        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
-        if depth > DEPTH_MAX:
+        values += sizes.get(event.anchor, 1) if isinstance(event, yaml.AliasEvent) else 1
+        if isinstance(event, yaml.CollectionStartEvent):
+            opened.append((event.anchor, values))
+        elif isinstance(event, yaml.CollectionEndEvent):
+            anchor, before = opened.pop()
+            sizes[anchor] = values - before
+        if len(opened) > DEPTH_MAX:
             raise yaml.YAMLError("a record is nested too deeply")
+        if values > RECORD_VALUES_MAX:
+            raise yaml.YAMLError(f"a record has more than {RECORD_VALUES_MAX:,} values")
     return yaml.load(content, Loader=yaml.CBaseLoader)  # noqa: S506 - this loader makes only strings, lists and maps
 
 

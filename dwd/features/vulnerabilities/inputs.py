@@ -9,6 +9,7 @@ from pathlib import Path
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
 from dwd.features.vulnerabilities.core import database
@@ -18,6 +19,8 @@ from dwd.features.vulnerabilities.core.values import AdvisorySet, Component
 from dwd.features.vulnerabilities.online.lookup import Online, ask
 
 TEXT_BYTES_MAX = 16 * MIB
+PARTS_MAX = 200_000
+"""The most lines, and the most JSON values. A lock file with hashes has about 30 lines for each package."""
 
 
 @frozen
@@ -42,10 +45,14 @@ async def load_advisories(source: Offline | Online, components: Sequence[Compone
 def read_input_file(path: Path) -> str:
     """Reads a text file. Raises InvalidArgument advisories.file."""
     try:
-        return read_text(path, bytes_max=TEXT_BYTES_MAX)
+        text = read_text(path, bytes_max=TEXT_BYTES_MAX)
     except OSError as error:
         message = f"cannot read {path}: {error.strerror}"
         raise InvalidArgument("advisories.file", message, hint="check the path and its permissions") from None
+    if max(text.count("\n"), count_values(text)) > PARTS_MAX:
+        message = f"{path} has more than {PARTS_MAX:,} lines or values"
+        raise InvalidArgument("advisories.file", message, hint="check that this is the right file")
+    return text
 
 
 def load_ignore_file(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:

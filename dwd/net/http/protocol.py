@@ -1,8 +1,9 @@
 """Extends aiohttp's HTTP protocol to report each connection's state and buffered bytes to the connection limiter.
 
-Hazard: aiohttp alone does not bound a connection's memory, so this module fills three gaps.
+Hazard: aiohttp alone does not bound a connection's memory, so this module fills four gaps.
 * Its parser limits the length and number of header lines, but not their total size. It has no hook for incomplete
   headers, so their bytes are counted between calls into the parser.
+* Its parser skips chunk extensions, and zeros before a chunk's size, without end.
 * It would queue up to 32 pipelined requests.
 * It keeps each response until the next request. A client that lists a bucket and goes idle would hold megabytes.
 
@@ -20,20 +21,28 @@ from collections.abc import Callable
 from typing import Any
 
 from aiohttp import StreamReader, web
+from aiohttp.abc import AbstractStreamWriter
 from aiohttp.web_protocol import RequestHandler
 
+from dwd.base.units import MIB
 from dwd.net.http.limiter import TIMED_OUT, TOO_LARGE, Permit
 from dwd.net.http.send_queue import discard_on_close
 from dwd.net.http.transfer import Transfer
 
 PIPELINED_MAX = 2
 """The most requests queued while another is served. Beyond it, reading pauses."""
+FRAMING_BYTES_MAX, FRAMING_BYTES_PER_BYTE = MIB, 128
+"""How far a body's framing may run ahead of its content, and how much framing each byte of content makes up for.
+
+The first exceeds what may wait in buffers while the parser is paused.
+"""
 
 _EMPTY = "\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 _ANSWERS = {
     TIMED_OUT: f"HTTP/1.1 408 Request Timeout{_EMPTY}".encode(),
     TOO_LARGE: f"HTTP/1.1 431 Request Header Fields Too Large{_EMPTY}".encode(),
 }
+_BAD_REQUEST = f"HTTP/1.1 400 Bad Request{_EMPTY}".encode()
 BUSY_RESPONSE = f"HTTP/1.1 503 Slow Down\r\nRetry-After: 1{_EMPTY}".encode()
 
 
@@ -61,16 +70,24 @@ KEPT, CLOSED = _SentResponse(keep_alive=True), _SentResponse(keep_alive=False)
 class GuardedProtocol(RequestHandler):
     """An HTTP connection that reports its state to the limiter, and releases its permit on disconnect."""
 
-    __slots__ = ("_place", "body", "transfer")
+    __slots__ = ("_content_bytes", "_framing_bytes", "_place", "_response_writer", "body", "transfer")
 
     def __init__(self, manager: web.Server, place: Permit, **settings: Any) -> None:
         super().__init__(manager, **settings)
         self._place = place
         self.transfer = Transfer()
         self.body: StreamReader | None = None
-        """The body of the latest request that aiohttp took from its queue. `create_tracked_request` sets it."""
+        """The body of the latest request that aiohttp took from its queue. `track` sets it."""
+        self._response_writer: AbstractStreamWriter | None = None
+        self._content_bytes = self._framing_bytes = 0
         self._max_msg_queue_size = PIPELINED_MAX
         self._msg_queue_resume_size = PIPELINED_MAX - 1
+
+    def track(self, request: web.BaseRequest) -> None:
+        """Makes `request` the one whose body is arriving."""
+        self.body = request.content
+        self._response_writer = None if self.body.is_eof() else request.writer
+        self._content_bytes = self._framing_bytes = 0
 
     def evict(self, reason: str) -> None:
         """Closes a connection that is waiting for a request. If part of a request has arrived, sends an error first."""
@@ -112,6 +129,7 @@ class GuardedProtocol(RequestHandler):
             self._close = self._force_close = False
             super().data_received(data)
             self._close, self._force_close = self._close or closing, self._force_close or forced
+            self._limit_framing(len(data))
             return
         if self._force_close or self._close:
             return
@@ -121,8 +139,19 @@ class GuardedProtocol(RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._place.release()
-        self.body = None  # it refers to this protocol
+        self.body = self._response_writer = None  # they refer to this protocol
         super().connection_lost(exc)
+
+    def _limit_framing(self, received_bytes: int) -> None:
+        """Ends a request whose body keeps arriving without content."""
+        if self.body is None or self._response_writer is None or self.transport is None:
+            return
+        growth, self._content_bytes = self.body.total_bytes - self._content_bytes, self.body.total_bytes
+        self._framing_bytes = max(0, self._framing_bytes + received_bytes - FRAMING_BYTES_PER_BYTE * growth)
+        if self._framing_bytes > FRAMING_BYTES_MAX:
+            if not self._response_writer.output_size:
+                self.transport.write(_BAD_REQUEST)
+            self.transport.abort()
 
     async def _handle_request(self, request: web.BaseRequest, *rest: Any) -> tuple[web.StreamResponse, bool]:
         if not self._messages:
@@ -149,5 +178,5 @@ def create_tracked_request(make: Callable[..., web.BaseRequest], *arguments: Any
     """
     request = make(*arguments)
     if isinstance(protocol := request.protocol, GuardedProtocol) and protocol.transport is not None:
-        protocol.body = request.content
+        protocol.track(request)
     return request

@@ -23,7 +23,7 @@ def test_large_content_fits_a_message() -> None:
 
 def test_damaged_or_oversized_content_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfer, "CONTENT_BYTES_MAX", 100)
-    monkeypatch.setattr(transfer, "DELIMITERS_MAX", 10)
+    monkeypatch.setattr(transfer, "VALUES_MAX", 10)
     valid = zlib.compress(b"{}")
     for compressed in (b"junk", valid[:-1], valid * 2, zlib.compress(b"x" * 101), zlib.compress(b"[" * 11)):
         with pytest.raises(InvalidArgument):

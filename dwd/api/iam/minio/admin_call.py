@@ -16,6 +16,7 @@ from dwd.api.iam.call import Call, Stored
 from dwd.api.iam.parameters import Parameters, validation_error
 from dwd.api.s3.exchange import Exchange
 from dwd.base.errors import NotFound
+from dwd.base.parse_limits import list_errors
 from dwd.base.redaction import REDACTED, redact_text
 from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, Entity
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
@@ -60,7 +61,7 @@ class AdminCall(Call):
             fields = {name: value for name, value in json.loads(self.body).items() if value not in (None, "")}
             body = model.model_validate_json(json.dumps(fields), strict=True)
         except ValidationError as error:
-            problem = error.errors()[0]
+            problem = list_errors(error)[0]
             place = ".".join(map(str, problem["loc"]))[:NAME_CHARACTERS_MAX] or "the body"
             raise validation_error(f"{place}: {problem['msg']}", "correct it, or leave it out") from None
         except (ValueError, AttributeError, RecursionError):

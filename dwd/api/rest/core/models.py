@@ -15,6 +15,7 @@ from pydantic_core import CoreSchema
 
 from dwd.api.rest.core.operations import REFERENCE, Content, Location, Parameter, Schema
 from dwd.base.errors import InvalidArgument
+from dwd.base.parse_limits import list_errors
 from dwd.base.validation.json_read import Json
 
 FAULTS_MAX = 8
@@ -164,7 +165,7 @@ def _convert_error(code: str, what: str, error: ValidationError) -> InvalidArgum
 
     The first validation failure fills the error's `field`, `rule` and `allowed`, as in `dwd.base.validation`.
     """
-    faults = error.errors(include_url=False, include_input=False)[:FAULTS_MAX]
+    faults = list_errors(error)[:FAULTS_MAX]
     described = "; ".join(f"{_format_location(fault['loc'])}: {fault['msg']}" for fault in faults)
     first = faults[0]
     return InvalidArgument(

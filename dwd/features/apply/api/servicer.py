@@ -17,6 +17,7 @@ from dwd.features.apply.api.executor import Executor
 from dwd.features.apply.api.replies import describe_plan, shorten_notes
 from dwd.features.apply.buckets.model import Bucket
 from dwd.features.apply.buckets.writer import write_setting
+from dwd.features.apply.entries import require_small_entry
 from dwd.features.apply.memory import Memory
 from dwd.features.apply.planner import Plan, Planner
 from dwd.features.context import FeatureContext
@@ -76,6 +77,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         return describe_plan(plan)
 
     async def SetBucketSetting(self, request: pb.SetBucketSettingRequest, context: Context) -> pb.SetBucketSettingReply:
+        require_small_entry(request.content)
         try:
             entry = Bucket.model_validate_json(request.content)
         except ValidationError:

@@ -14,7 +14,7 @@ import os
 import shutil
 import zipfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from packaging.utils import InvalidWheelFilename, parse_wheel_filename
@@ -23,6 +23,7 @@ from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.json_form import to_json
 from dwd.base.releases import Release
 from dwd.base.units import MIB
+from dwd.base.zip_files import open_zip
 from dwd.features.upgrade.slots.core.manifest import WHEELS_MAX, Manifest, Wheel, message_to_sign, verify_manifest
 from dwd.runtime import portable
 from dwd.runtime.system_errors import translate_os_error
@@ -101,9 +102,9 @@ class Artefact:
             raise NotFound(
                 "slot.no_artefact", f"file {path} not found", hint="specify a file created by `dwd slot pack`"
             )
-        with _translate_read_errors():
-            archive = zipfile.ZipFile(path)
-        with archive:
+        with ExitStack() as stack:
+            with _translate_read_errors():
+                archive = stack.enter_context(open_zip(path, directory_bytes_max=MANIFEST_BYTES_MAX))
             yield cls(archive, trusted)
 
     def extract_wheel(self, wheel: Wheel, target: Path) -> None:

@@ -7,6 +7,7 @@ from typing import Annotated, TypeVar
 from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError
 
 from dwd.base.errors import Corrupt
+from dwd.base.parse_limits import list_errors
 from dwd.features.vulnerabilities.core.values import sanitize_text
 
 Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
@@ -27,6 +28,6 @@ def parse_document(shape: type[F], document: object, what: str) -> F:
     try:
         return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)
     except ValidationError as error:
-        first = error.errors()[0]
+        first = list_errors(error)[0]
         why = f"{'.'.join(map(str, first['loc']))}: {first['msg']}".removeprefix(": ")
         raise Corrupt("advisories.malformed", f"cannot parse {what} ({sanitize_text(why)})") from None

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 import pytest
 from aiohttp import web
@@ -16,13 +17,16 @@ from dwd.runtime.clock import SystemClock
 from tests.support.fakes.waiting import until
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
+CHUNKED = b"PUT / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
 class Answer(web.Response):
     """Is told apart from those of other tests."""
 
 
-async def answer(_: web.BaseRequest) -> web.StreamResponse:
+async def answer(request: web.BaseRequest) -> web.StreamResponse:
+    if request.method == "PUT":
+        return web.Response(text=f"{sum([len(piece) async for piece in request.content.iter_any()])} bytes")
     return Answer(body=b"a long answer")
 
 
@@ -76,3 +80,28 @@ async def test_connection_is_let_go_when_it_has_ended(port: int) -> None:
     assert count(Permit) == before + 1
     writer.close()
     await until(lambda: count(Permit) == before)
+
+
+@pytest.mark.parametrize(
+    ("start", "piece"),
+    [
+        pytest.param(b"1;name=", b"x" * 65_536, id="extension"),
+        pytest.param(b"1\r\nx\r\n", b"0" * 65_536, id="zeros"),
+        pytest.param(b"", b"1;" + b"x" * 65_536 + b"\r\nx\r\n", id="extension in each chunk"),
+    ],
+)
+async def test_endless_framing_of_a_body_is_refused(port: int, start: bytes, piece: bytes) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(CHUNKED + start + piece * 64)
+    with suppress(ConnectionError):  # the reset may overtake the response
+        async with asyncio.timeout(10):
+            assert (await reader.readline()).startswith(b"HTTP/1.1 400")
+    writer.close()
+
+
+@pytest.mark.parametrize(("size", "count"), [(1, 20_000), (4_000_000, 5)])
+async def test_body_is_read_whole_when_each_chunk_has_a_short_extension(port: int, size: int, count: int) -> None:
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(CHUNKED + b"%x;signature=%s\r\n%s\r\n" % (size, b"s" * 64, b"x" * size) * count + b"0\r\n\r\n")
+    assert (await reader.readuntil(b" bytes")).endswith(b"\n%d bytes" % (size * count))
+    writer.close()
