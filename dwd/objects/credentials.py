@@ -47,6 +47,8 @@ The issue time is estimated as the expiry time minus this value, the maximum lif
 than it is, so a policy that denies old tokens also applies to these tokens.
 """
 _USERS = (Part.USERS,)
+_WITHOUT_RULES = frozenset({IAM_API, GENERATION})
+"""The attributes of an administrator that give policies nothing to evaluate."""
 
 
 class ControlCredentials:
@@ -115,7 +117,7 @@ class ControlCredentials:
             caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:
             limit, rights = session.policy if session else "", None
-            if not user.admin or document or limit or user_attributes.keys() - {IAM_API}:  # else nothing to evaluate
+            if not user.admin or document or limit or user_attributes.keys() - _WITHOUT_RULES:
                 rights = await self._policies.build_user_rights(user_attributes, key=document, session=limit)
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
         return Credential(

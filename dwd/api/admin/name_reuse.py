@@ -25,6 +25,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, POLICY
+from dwd.objects.iam.generations import FIRST_GENERATION
 
 _PAGE_DIGITS, _DIGEST_DIGITS = 2, 3
 _log = structlog.get_logger("dwd.admin")
@@ -73,7 +74,7 @@ async def prepare_creation(context: AdminContext, name: str) -> dict[str, str]:
     await meta.refresh_view(deadline=context.deadline())
     had_grants = await _clear_buckets(context, name, is_new=True)
     was_used = had_grants or was_deleted(meta.view, name)
-    return {GENERATION: str(context.clock.unix_ms())} if was_used else {}
+    return {GENERATION: str(context.clock.unix_ms()) if was_used else FIRST_GENERATION}
 
 
 async def _clear_buckets(context: AdminContext, name: str, *, is_new: bool) -> bool:

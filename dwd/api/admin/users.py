@@ -91,10 +91,8 @@ async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_b
     if no_new_buckets:
         require_restrictable_user(admin=admin)
     command = CreateUser(name=name, admin=admin)
-    if attributes := await name_reuse.prepare_creation(context, name):
-        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), user=command)
-    else:
-        await context.meta.control(command, deadline=context.deadline())
+    attributes = await name_reuse.prepare_creation(context, name)
+    await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), user=command)
     return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
 
 

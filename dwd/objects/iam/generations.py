@@ -1,14 +1,15 @@
 """Tells apart users who had the same name, in the owners and ACLs of objects, which are too many to rewrite.
 
-A user who takes a deleted user's name has the attribute `generation`: the time of its creation in Unix milliseconds. An
-object records the generations of the users that it names. It does so in grants to `#NAME/GENERATION`, which older
-releases take for an unknown user.
+A user who takes a deleted user's name has the attribute `generation`: the time of its creation in Unix milliseconds.
+Other new users have FIRST_GENERATION. An object records the generations of the users that it names, in grants to
+`#NAME/GENERATION`. A grant without a generation holds only for a user without one.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.base.ids import Stamp, stamp_ms
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.acl import Grant, Permission
@@ -16,12 +17,23 @@ from dwd.objects.access.decide import BucketRules, ObjectRules
 from dwd.objects.access.principals import DELETED
 from dwd.objects.access.stored_format import decode_object
 
+FIRST_GENERATION = "1"
+"""The generation of a user whose name has no known earlier user.
+
+Old releases deleted users without a trace, so even this user must not get grants that record no generation. The value
+is constant, so that regions that create the same user at once agree.
+"""
 _MARK = "#"
 
 
 def read_generation(view: ControlView, user: str) -> str:
-    """Returns the user's generation, which is empty for the first user of a name."""
+    """Returns the user's generation, which is empty for some users that an old release or dwd itself created."""
     return view.iam_attributes(Entity.USER, user).get(GENERATION, "")
+
+
+def predates_user(view: ControlView, user: str, stamp: Stamp) -> bool:
+    """Returns whether something happened before this user took over the name of a deleted one."""
+    return stamp_ms(stamp) < int(read_generation(view, user) or 0)
 
 
 def record_generations(view: ControlView, rules: ObjectRules, bucket_owner: str) -> ObjectRules:

@@ -51,7 +51,7 @@ from dwd.meta.core.control.commands import (
     SetUserState,
 )
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.iam.entities import CREATED, Entity, build_edit
+from dwd.meta.core.control.iam.entities import CREATED, GENERATION, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.keys import access_keys, remote_keys
@@ -62,7 +62,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import FENCED
-from dwd.objects.iam.generations import read_generation
+from dwd.objects.iam.generations import FIRST_GENERATION, read_generation
 from dwd.objects.iam.stand_in import SET_MARKER, stands_in_for_minio
 
 TOKEN_LEFT_MS_MIN = 60_000
@@ -437,7 +437,10 @@ class Settings:
         if row is None or self.may_configure(row):
             return False
         own = self._view.iam_attributes(Entity.USER, user.name)
-        attributes_differ = own != dict(user.iam) and not self._is_first_admin(row)
+        saved = dict(user.iam)
+        if own.get(GENERATION) == FIRST_GENERATION:  # the backup's release may not have given it one
+            saved.setdefault(GENERATION, FIRST_GENERATION)
+        attributes_differ = own != saved and not self._is_first_admin(row)
         return attributes_differ or (row.admin, row.standing) != (user.admin, user.standing)
 
     def _is_first_admin(self, row: UserRow | None) -> bool:

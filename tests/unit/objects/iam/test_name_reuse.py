@@ -11,7 +11,7 @@ import pytest
 from dwd.api.admin.kinds.iam import PolicyEntry
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.work import run_to_completion
-from dwd.meta.core.control.commands import DeleteUser
+from dwd.meta.core.control.commands import CreateUser, DeleteUser
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.document import read_new_policy, read_policy
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
@@ -130,6 +130,21 @@ async def test_new_user_gets_no_acl_object_or_upload(world: World) -> None:
         assert await probe(ann, upload) == {OK}
         ann = await replace_user(world, "ann")
         assert await probe(ann, upload) == {DENIED}
+
+
+@pytest.mark.slow
+async def test_new_user_gets_no_object_acl_of_a_user_whose_deletion_left_no_trace(world: World) -> None:
+    owner, meta = await world.key("owner"), world.context.meta
+    await owner.call("delete_bucket_ownership_controls", Bucket="one")
+    await meta.control(CreateUser(name="ann"), deadline=soon())  # as release 1.4 does
+    first = await world.key("ann")
+    await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
+    assert await first.get("one/a/k") == OK
+    await meta.control(DeleteUser(name="ann"), deadline=soon())
+    second = await world.user("ann")
+    assert await second.get("one/a/k") == DENIED
+    await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
+    assert await second.get("one/a/k") == OK
 
 
 @pytest.mark.slow
