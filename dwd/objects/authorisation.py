@@ -12,7 +12,6 @@ from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import fast_dataclass
-from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
@@ -27,7 +26,7 @@ from dwd.objects.access.principals import ACCOUNT, DELETED, Principal
 from dwd.objects.access.stored_format import OWNERSHIP, POLICY
 from dwd.objects.context import Context, bucket_row, require_object, require_region_not_removed
 from dwd.objects.core.headers import decode_headers, initiator_of
-from dwd.objects.iam.generations import read_generation, read_object_rules
+from dwd.objects.iam.generations import predates_user, read_object_rules
 from dwd.objects.values import Caller, ObjectHeaders
 
 EXPECTED_OWNER = "x-amz-expected-bucket-owner"
@@ -157,8 +156,7 @@ class BucketAccess:
 
     def _find_initiator(self, upload: UploadRow) -> str:
         name = initiator_of(upload.headers)
-        generation = read_generation(self.view, name) if name and self.view else ""
-        return DELETED + name if generation and stamp_ms(upload.initiated) < int(generation) else name
+        return DELETED + name if name and self.view and predates_user(self.view, name, upload.initiated) else name
 
     def _enforce(
         self,

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.console.company import running_company
+from tests.console.company import home_policy, running_company
 from tests.console.staging import MARKUP_KEY
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
@@ -71,6 +71,24 @@ def test_user_restores_only_what_they_may_read_and_write(company):
     assert [restore(own), restore(own)] == [200, 409]
     assert [row["Key"] for row in company.s3.list_objects_v2(Bucket="shared")["Contents"]] == [own]
     assert "selected.1" not in ann.get(PAGE).html
+
+
+def test_next_user_of_a_name_neither_sees_nor_restores_the_leavers_files(company):
+    home = company.write(home_policy().replace("homes", "shared"))
+    company.do("policy", "set", "home", home)
+    page = f"{PAGE}?prefix=ann/"
+    put_and_delete(company, "ann/payslip")
+    assert "payslip" in company.sign_in(company.create_key()).get(page).html
+    company.do("user", "delete", "ann", "--yes")
+    company.do("user", "create", "ann")
+    company.do("policy", "attach", "home", "--user=ann")
+    put_and_delete(company, "ann/notes")
+    ann, tokens = company.sign_in(company.create_key()), list_tokens(company)
+    assert re.findall(r'name="selected.1" value="(.*?)"', ann.get(page).html) == [tokens["ann/notes"]]
+    statuses = [
+        ann.post(page, action="restore", **{"selected.1": tokens[f"ann/{key}"]}).status for key in ("payslip", "notes")
+    ]
+    assert statuses == [404, 200]
 
 
 def test_removing_protection_waits_on_every_route(company, tmp_path):

@@ -1,7 +1,8 @@
 """A user's page of the deleted and overwritten files in a folder.
 
 Invariants: users see and restore only entries that they may read and write under today's policies, judged with each
-entry's own tags and ACL. The entries of an earlier bucket of the same name are never read.
+entry's own tags and ACL. The entries of an earlier bucket of the same name are never read. A user who took a
+deleted user's name sees nothing that was removed before, because a policy may grant a folder by that name.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import version_id
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
+from dwd.objects.iam.generations import predates_user
 from dwd.objects.part_access import may_upload
 from dwd.objects.trash_entries import Outcome, format_cursor, parse_cursor, restore_to_key
 
@@ -39,7 +41,7 @@ _LAST_CHARACTER = "\U0010ffff"
 
 def _may_restore(access: BucketAccess, entry: TrashEntry) -> bool:
     row = entry.object
-    if row.marker:
+    if row.marker or (access.view and predates_user(access.view, access.caller.user, entry.removed)):
         return False
     is_plain = row.version == NULL_VERSION and access.row.versioning is not Versioning.ENABLED
     reading = access.decide(
