@@ -72,7 +72,7 @@ class Bench:
         self._address = json.loads((cluster.folder / "cluster.json").read_text())["nodes"][0]["admin"]
         cluster.make_bucket(BUCKET)
         dwctl(cluster.folder, "object", "cp", "-r", str(folder), f"dwd://{BUCKET}/orders/")
-        self._token = dwctl(cluster.folder, "token", "create", "bench", "--role", "reader")["secret"]
+        self._token = dwctl(cluster.folder, "token", "create", "bench", "--role", "reader", "--user", "admin")["secret"]
         self.scanned_bytes = 0
         self.versions: dict[str, str] = {}
 

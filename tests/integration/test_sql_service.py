@@ -89,7 +89,7 @@ def test_confined_operator_asks_and_sees_only_their_own(make_cluster: Callable[.
 @pytest.mark.campaign
 def test_hundred_queries_at_once_are_answered_or_told_busy(make_cluster: Callable[..., Cluster]) -> None:
     cluster = make_cluster(1)
-    token = cluster.dwctl("token", "create", "sql", "--role", "reader").good().json["secret"]
+    token = cluster.dwctl("token", "create", "sql", "--role", "reader", "--user", "admin").good().json["secret"]
     with ThreadPoolExecutor(50) as pool:  # one address may have 64 connections
         answers = list(
             pool.map(lambda n: call(cluster, "n1", token, "", {"sql": "select ?", "parameters": [n]}), range(100))

@@ -57,7 +57,8 @@ def furnish(cluster: Cluster) -> None:
 
 def fuzz(cluster: Cluster, program: Path, role: str, options: list[str]) -> int:
     """Runs the program with a token of that role, and returns its exit code."""
-    token = cluster.dwctl("token", "create", "fuzz", "--role", role).good().json
+    user = ["--user", "admin"] if role in {"reader", "writer"} else []
+    token = cluster.dwctl("token", "create", "fuzz", "--role", role, *user).good().json
     (cluster.root / "schemathesis.toml").write_text('headers = { Authorization = "Bearer ${FUZZ_TOKEN}" }\n')
     document = f"http://{cluster.node('n1')['admin']}/api/v1/openapi.json"
     hooks = str(Path(__file__).with_name("hooks.py"))

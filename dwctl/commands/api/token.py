@@ -53,7 +53,10 @@ def create(
         ),
     ] = None,
     user: Annotated[
-        str, typer.Option(help="The user that a writer or reader acts as; default: the first administrator.")
+        str,
+        typer.Option(
+            help="The user that a writer or reader acts as. With --scope, the default is the first administrator."
+        ),
     ] = "",
     days: Annotated[int, typer.Option(min=1, help="Days until the token expires.")] = 90,
 ) -> None:

@@ -55,6 +55,12 @@ async def create_token(
     token_role = ROLES[role]
     if token_role in ACT_AS_USERS:
         require_ordinary(Entity.USER, user)
+        if not (user or scopes):
+            raise InvalidArgument(
+                "token.unlimited",
+                f"a token with the role {role} needs a user or a scope",
+                hint="pass --user NAME, or --scope BUCKET",
+            )
         user = user or await find_first_admin(context)
     elif user or scopes:
         raise InvalidArgument(

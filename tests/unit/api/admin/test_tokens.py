@@ -15,11 +15,10 @@ from dwd.api.admin import tokens, users
 from dwd.api.admin.rpc.jobs import JobsServicer
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, JobId, NodeId, job_name
-from dwd.meta.core.control.api_tokens import VERSION
 from dwd.meta.core.control.commands import CreateJob
 from dwd.meta.core.control.job_rows import JobPlan, JobWish, plan_hash
 from dwd.meta.core.control.rows import Role, ScopeAccess, TokenRole, TokenScope
-from dwd.meta.core.versions import OLDEST
+from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.store import JobStore
 from dwd.net.keys.api_tokens import matches_token_digest, parse_token_id
 from dwd.net.pki.peers import Peer, PeerKind
@@ -36,7 +35,7 @@ async def admin(tmp_path: Path) -> AsyncIterator[Any]:
     """With the administrator root."""
     async with running(tmp_path, 1) as nodes:
         meta = nodes[NodeId(1)].client
-        for version in range(OLDEST + 1, VERSION + 1):
+        for version in range(OLDEST + 1, NEWEST + 1):
             await meta.set_version(CONTROL_GROUP, version, deadline=soon())
         context = SimpleNamespace(meta=meta, clock=CLOCK, deadline=soon)
         await users.create_user(context, "root", admin=True)  # type: ignore[arg-type]
@@ -58,6 +57,13 @@ async def test_token_acts_as_the_first_administrator_and_only_its_digest_is_kept
     assert tokens.get_token_state(row, CLOCK.unix_ms()) == "active"
     assert tokens.get_token_state(row, row.expires_unix_ms) == "expired"
     assert await tokens.list_tokens(admin) == [row]
+
+
+@pytest.mark.parametrize("role", ["reader", "writer"])
+async def test_token_for_objects_needs_a_user_or_a_scope(admin: Any, role: str) -> None:
+    with pytest.raises(InvalidArgument, match="a user or a scope"):
+        await create(admin, role=role)
+    assert await tokens.list_tokens(admin) == []
 
 
 async def test_revoked_token_is_still_shown(admin: Any) -> None:
@@ -106,7 +112,7 @@ async def test_token_is_refused_with_what_would_do(admin: Any, changes: dict[str
 async def test_only_tokens_of_operators_have_an_operators_role(admin: Any) -> None:
     row, _ = await create(admin, role="backup")
     assert tokens.operator_role(row.role) is Role.BACKUP
-    row, _ = await create(admin, role="reader")
+    row, _ = await create(admin, role="reader", user="root")
     with pytest.raises(PermissionDenied):
         tokens.operator_role(row.role)
 
