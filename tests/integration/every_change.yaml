@@ -57,7 +57,6 @@ roles:
     tags: {}
     inline_policies: {list: *policy}
     any_user: false
-    trust_policy: null
 users:
   ann:
     enabled: false

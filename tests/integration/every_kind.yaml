@@ -42,7 +42,6 @@ roles:
     tags: {team: a}
     inline_policies: {list: *listing}
     any_user: true
-    trust_policy: {Statement: [{Effect: Allow, Principal: {AWS: "*"}, Action: "sts:AssumeRole"}]}
 users:
   ann: {groups: [staff], roles: [etl], policies: [writeonly], no_new_buckets: true, quota: {bytes: 1048576}}
   bob: {enabled: false, minio_compatible: true}

@@ -23,7 +23,7 @@ FIRST_VERSION = "v1"
 FIELDS = {
     Entity.POLICY: ("path", "tags", "description", "default_version", "versions"),
     Entity.GROUP: ("path", "inline_policies"),
-    Entity.ROLE: ("path", "tags", "inline_policies", "description", "trust_policy", "any_user"),
+    Entity.ROLE: ("path", "tags", "inline_policies", "description", "any_user"),
     Entity.USER: ("path", "tags", "inline_policies"),
 }
 _PATH = re.compile(r"/(?:(?!.*[:*])[!-~]{1,510}/)?")
@@ -41,7 +41,6 @@ class Details:
     inline_policies: Mapping[str, str] = field(default_factory=dict)
     default_version: str = FIRST_VERSION
     versions: Mapping[str, str] = field(default_factory=dict)
-    trust_policy: str = ""
     any_user: bool = False
 
 
@@ -56,7 +55,6 @@ def decode_details(attributes: Attributes) -> Details:
         inline_policies=stored.select_prefixed(attributes, stored.INLINE),
         default_version=default,
         versions=versions,
-        trust_policy=attributes.get(stored.TRUST, ""),
         any_user=stored.ANY_USER in attributes,
     )
 
@@ -106,7 +104,6 @@ def _encode(details: Details) -> dict[str, str]:
         stored.PATH: "" if details.path == "/" else details.path,
         stored.DESCRIPTION: details.description,
         stored.DEFAULT_VERSION: "" if details.default_version == FIRST_VERSION else details.default_version,
-        stored.TRUST: details.trust_policy,
         stored.ANY_USER: YES if details.any_user else "",
         **{stored.TAG + key: stored.TAG_MARK + value for key, value in details.tags.items()},
         **{stored.INLINE + name: text for name, text in details.inline_policies.items()},
@@ -136,12 +133,6 @@ def _check_texts(details: Details) -> None:
     for version in (details.default_version, *details.versions):
         _require(_VERSION_ID.fullmatch(version), "a version's ID is v and a number, such as v2")
     _require(details.default_version not in details.versions, "the default version cannot be among the other versions")
-    check_policy_size(len(details.trust_policy.encode()))
-    try:
-        is_object = isinstance(json.loads(details.trust_policy or "{}"), dict)
-    except (ValueError, RecursionError):
-        is_object = False
-    _require(is_object, "a trust policy is a JSON object")
 
 
 def _check_limits(wanted: Details, current: Details) -> None:

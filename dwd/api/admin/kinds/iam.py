@@ -10,7 +10,7 @@ from abc import abstractmethod
 from collections.abc import Iterable
 from typing import TypeVar
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from dwd.api.admin import iam
 from dwd.api.admin.iam_details import FIELDS, FIRST_VERSION
@@ -66,8 +66,15 @@ class RoleEntry(Entry):
     tags: dict[str, str] = Field(default={})
     any_user: bool = False
     """Whether every user may assume the role."""
-    trust_policy: PolicyDocument | None = None
-    """Only the wording for the IAM API. `any_user`, `provider`, `claims` and the users' `roles` grant the access."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def refuse_trust_policy(cls, fields: object) -> object:
+        if isinstance(fields, dict) and "trust_policy" in fields:
+            raise ValueError(
+                "remove trust_policy: `any_user`, `provider`, `claims` and the users' `roles` grant a role"
+            )
+        return fields
 
 
 class EntityHandler(Handler[E]):
@@ -180,9 +187,6 @@ class RoleHandler(EntityHandler[RoleEntry]):
         if bool(wanted.provider) != bool(wanted.claims):
             message = "a provider and conditions on its claims are required together"
             raise InvalidField("claims", message, hint="to accept all tokens, use the condition sub=*")
-        if wanted.trust_policy and wanted.trust_policy != (current and current.trust_policy):
-            hint = "`any_user`, `provider`, `claims` and the users' `roles` decide who may assume it"
-            self.warnings.append(f"roles/{name}: trust_policy is only wording for the IAM API; {hint}")
         _ = encode_role_limits(wanted.claims, wanted.seconds_max)
         calls = []
         links = plan_links(Entity.ROLE, name, Entity.POLICY, wanted.policies, current.policies if current else ())

@@ -29,8 +29,6 @@ async def plan_fields(context: AdminContext, kind: Entity, name: str, entry: Ent
     for field in fields.keys() & _DOCUMENT_MAPS:
         old = getattr(current, field)
         fields[field] = {key: keep_wording(encode_policy(new), old.get(key, "")) for key, new in fields[field].items()}
-    trust = fields.get("trust_policy")
-    fields["trust_policy"] = "" if trust is None else keep_wording(encode_policy(trust), current.trust_policy)
     if (wanted := Details(**fields)) == current:
         return []
     for field, value in fields.items():

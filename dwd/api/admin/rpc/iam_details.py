@@ -17,7 +17,6 @@ def describe_details(attributes: Attributes, *, with_documents: bool = False) ->
         inline_policies=details.select_prefixed(documents, details.INLINE),
         default_version=attributes.get(details.DEFAULT_VERSION, ""),
         versions=details.select_prefixed(documents, details.POLICY_VERSION),
-        trust_policy=documents.get(details.TRUST, ""),
         any_user=details.ANY_USER in attributes,
     )
     return message if message.ListFields() else None
