@@ -81,6 +81,12 @@ def join(
     sink: Output,
     token_file: Annotated[str, typer.Option(help="File that contains the token; - reads standard input.")],
     endpoints: EndpointsOption = None,
+    merge: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="KIND/NAME", help="A name that means the same in both clusters, such as user/ann or 'group/*'."
+        ),
+    ] = None,
     untried: UntriedFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
@@ -88,7 +94,7 @@ def join(
 ) -> None:
     """Join this cluster to a federation as a new region.
 
-    Users, keys, buckets and objects then replicate in both directions. Users with the same name are merged.
+    Users, keys, buckets and objects then replicate in both directions. A name that both sides use needs --merge.
     """
     if not token_file:
         raise NotFound("remote.secret_file", "--token-file is empty", hint="specify a file, or - for standard input")
@@ -97,7 +103,7 @@ def join(
         token = read_option_secret(
             "--token-file", token_file, code="remote.secret_file", code_if_empty="token.malformed"
         )
-        request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried)
+        request = client.regions_pb.JoinRegionRequest(token=token, endpoints=endpoints, untried=untried, merge=merge)
         region = client.change(client.regions.JoinRegion, request, seconds=PLAN_SECONDS)
         _warn_of_ignored_endpoints(sink, region, endpoints)
         if region.job:

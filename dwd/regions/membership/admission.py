@@ -19,10 +19,10 @@ from dwd.net.pki.trust import find_issuer
 from dwd.regions.membership.ports import Audience
 
 SERVICE = "dwd.federation.v1.Links"
-APPLY = f"/{SERVICE}/ApplicationAsMinio"
-"""The method with which this cluster joins a federation. Releases before 1.5 lack it, and so cannot admit it."""
-JOIN_METHODS = (APPLY, f"/{SERVICE}/Application", f"/{SERVICE}/ApplicationWithIam")
-"""The methods with which a cluster may ask to join. Release 1.5 uses all three, and they mean the same here."""
+APPLY = f"/{SERVICE}/ApplicationWithNames"
+"""The method with which this cluster joins a federation. Release 1.5 lacks it, and so cannot admit it unchecked."""
+JOIN_METHODS = (APPLY, *(f"/{SERVICE}/Application{suffix}" for suffix in ("", "WithIam", "AsMinio")))
+"""The methods with which a cluster may ask to join. Release 1.5 uses the others, and is told to upgrade."""
 CERTIFICATES_KEPT_MAX = 4_096
 
 

@@ -25,8 +25,10 @@ from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundl
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.messages import Application, CharterNews
+from dwd.regions.membership.namesakes import list_iam_names, require_no_namesakes
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.membership.rpc.links import send_join_request
+from dwd.runtime.turns import run_in_steps
 
 
 @frozen
@@ -57,8 +59,10 @@ class Enrolment:
         charter = config_changes.with_region(FederationConfig(identity=self.cluster, revision=1), region)
         return await self.paxos.learn(encode_charter(charter), deadline=deadline)
 
-    async def join(self, text: str, endpoints: tuple[str, ...], *, deadline: float) -> Federation:
-        """Joins a federation with an invitation token.
+    async def join(
+        self, text: str, endpoints: tuple[str, ...], *, merged: tuple[str, ...], deadline: float
+    ) -> Federation:
+        """Joins a federation with an invitation token. `merged` has the names that may exist on both sides.
 
         Raises InvalidArgument, Conflict, Unavailable, or whatever `admit` raises.
         """
@@ -69,6 +73,7 @@ class Enrolment:
                 raise _make_already_member_error(known)
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
+        await self.meta.refresh_view(deadline=deadline)
         application = Application(
             cluster=self.cluster,
             endpoints=endpoints,
@@ -76,8 +81,10 @@ class Enrolment:
             has_buckets=bool(buckets),
             version=self.meta.version(CONTROL_GROUP),
             as_minio=stands_in_for_minio(self.meta.view),
+            lists_names=True,
+            names=tuple(await run_in_steps(list_iam_names(self.meta.view))),
+            merged=merged,
         )
-        await self.meta.refresh_view(deadline=deadline)
         try:
             reply = await send_join_request(token, application, self.clock, deadline=deadline)
         except DwError as error:
@@ -95,11 +102,12 @@ class Enrolment:
         check_cluster_id(application.cluster)
         parse_ca_bundle(application.authorities.encode())
         charter = (await self.paxos.read_federation(deadline=deadline)).charter
-        if application.version < OLDEST_SERVED:
+        if application.version < OLDEST_SERVED or not application.lists_names:
             raise _make_outdated_error("the joining cluster")
         if application.as_minio != stands_in_for_minio(self.meta.view):
             raise _make_other_meaning_error(application)
-        if application.has_buckets and any(invite.token == token and invite.witness for invite in charter.invitations):
+        is_witness = any(invite.token == token and invite.witness for invite in charter.invitations)
+        if application.has_buckets and is_witness:
             raise SafetyRefused(
                 "federation.witness_has_buckets",
                 "a witness stores no data, but this cluster has buckets",
@@ -114,6 +122,10 @@ class Enrolment:
             authorities=application.authorities,
         )
         if amend(charter) != charter:  # a newcomer whose answer was lost is a voter already, and cannot vote yet
+            if not is_witness:
+                await self.meta.refresh_view(deadline=deadline)
+                own = await run_in_steps(list_iam_names(self.meta.view))
+                require_no_namesakes(own, application.names, application.merged)
             charter = await self.paxos.change(amend, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
 
@@ -133,8 +145,8 @@ def _make_other_meaning_error(application: Application) -> SafetyRefused:
 def _make_outdated_error(which: str) -> SafetyRefused:
     return SafetyRefused(
         "federation.join_outdated",
-        f"{which} has not finalized release 1.5",
-        hint="upgrade it to 1.5 and run `dwctl upgrade finalize` there, or upgrade it to 2.0; then join again",
+        f"{which} runs a release before 2.0",
+        hint="upgrade all its nodes to 2.0, and join again",
     )
 
 

@@ -42,6 +42,15 @@ class Ballot(Ask[CharterRow]):
 
 
 @frozen
+class IamName:
+    """A name in a cluster, such as user/ann or policy/backup."""
+
+    name: str
+    meaning: str = ""
+    """If it is set and equal in two clusters, merging both gives nobody new access."""
+
+
+@frozen
 class Application:
     """A cluster's request to join a federation that invited it. The reply is `CharterNews`."""
 
@@ -53,6 +62,11 @@ class Application:
     """The cluster's active version, or 0 from releases before 1.4."""
     as_minio: bool = False
     """Whether the cluster stands in for MinIO."""
+    lists_names: bool = False
+    """It is false from release 1.5, which sends no `names`."""
+    names: tuple[IamName, ...] = ()
+    merged: tuple[str, ...] = ()
+    """The names, or patterns, that the operator has declared to be the same in both clusters."""
 
 
 @frozen

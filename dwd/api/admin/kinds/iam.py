@@ -71,9 +71,7 @@ class RoleEntry(Entry):
     @classmethod
     def refuse_trust_policy(cls, fields: object) -> object:
         if isinstance(fields, dict) and "trust_policy" in fields:
-            raise ValueError(
-                "remove trust_policy: `any_user`, `provider`, `claims` and the users' `roles` grant a role"
-            )
+            raise ValueError("remove trust_policy: `any_user`, `provider`, `claims` and the users' `roles` decide")
         return fields
 
 

@@ -44,9 +44,10 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         endpoints = await regions.resolve_own_endpoints(
             self._context, tuple(request.endpoints), untried=request.untried
         )
-        info = self._describe_region(
-            (await self._context.regions.enrolment.join(request.token, endpoints, deadline=deadline)).own
+        federation = await self._context.regions.enrolment.join(
+            request.token, endpoints, merged=tuple(request.merge), deadline=deadline
         )
+        info = self._describe_region(federation.own)
         if info.seeding:
             job, _ = await self._context.jobs.start(
                 SeedKind.name,

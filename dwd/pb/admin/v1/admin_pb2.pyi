@@ -2745,7 +2745,6 @@ class IamDetails(_message.Message):
     INLINE_POLICIES_FIELD_NUMBER: _builtins.int
     DEFAULT_VERSION_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
-    TRUST_POLICY_FIELD_NUMBER: _builtins.int
     ANY_USER_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Empty means "/"."""
@@ -2753,8 +2752,6 @@ class IamDetails(_message.Message):
     """Roles and policies only."""
     default_version: _builtins.str
     """The ID of a policy's document. Empty means "v1"."""
-    trust_policy: _builtins.str
-    """The wording that GetRole returns while it is accurate. It grants nothing."""
     any_user: _builtins.bool
     """If true, every user may assume the role."""
     @_builtins.property
@@ -2778,12 +2775,11 @@ class IamDetails(_message.Message):
         inline_policies: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         default_version: _builtins.str = ...,
         versions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
-        trust_policy: _builtins.str = ...,
         any_user: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

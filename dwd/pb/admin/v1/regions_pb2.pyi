@@ -110,6 +110,7 @@ class JoinRegionRequest(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     ENDPOINTS_FIELD_NUMBER: _builtins.int
     UNTRIED_FIELD_NUMBER: _builtins.int
+    MERGE_FIELD_NUMBER: _builtins.int
     token: _builtins.str
     untried: _builtins.bool
     """If true, skips the connectivity test, as in InitRegionRequest."""
@@ -117,16 +118,21 @@ class JoinRegionRequest(_message.Message):
     def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The addresses at which other regions reach this region, as in InitRegionRequest."""
 
+    @_builtins.property
+    def merge(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names such as user/ann or group/* that mean the same in both clusters."""
+
     def __init__(
         self,
         *,
         token: _builtins.str = ...,
         endpoints: _abc.Iterable[_builtins.str] | None = ...,
         untried: _builtins.bool = ...,
+        merge: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["endpoints", b"endpoints", "token", b"token", "untried", b"untried"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["endpoints", b"endpoints", "merge", b"merge", "token", b"token", "untried", b"untried"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -91,6 +91,28 @@ class Ballot(_message.Message):
 Global___Ballot: _TypeAlias = Ballot  # noqa: Y015
 
 @_typing.final
+class IamName(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    MEANING_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    meaning: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        meaning: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meaning", b"meaning", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IamName: _TypeAlias = IamName  # noqa: Y015
+
+@_typing.final
 class Application(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -100,13 +122,21 @@ class Application(_message.Message):
     HAS_BUCKETS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
     AS_MINIO_FIELD_NUMBER: _builtins.int
+    LISTS_NAMES_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    MERGED_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     authorities: _builtins.str
     has_buckets: _builtins.bool
     version: _builtins.int
     as_minio: _builtins.bool
+    lists_names: _builtins.bool
     @_builtins.property
     def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def names(self) -> _containers.RepeatedCompositeFieldContainer[Global___IamName]: ...
+    @_builtins.property
+    def merged(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -116,10 +146,13 @@ class Application(_message.Message):
         has_buckets: _builtins.bool = ...,
         version: _builtins.int = ...,
         as_minio: _builtins.bool = ...,
+        lists_names: _builtins.bool = ...,
+        names: _abc.Iterable[Global___IamName] | None = ...,
+        merged: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "lists_names", b"lists_names", "merged", b"merged", "names", b"names", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -22,6 +22,7 @@ from dwd.base.errors import (
     Unavailable,
 )
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.work import run_to_completion
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
@@ -32,7 +33,9 @@ from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
 from dwd.objects.iam.stand_in import SET_MARKER
 from dwd.regions.accounts import sender
+from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.enrolment import Application
+from dwd.regions.membership.namesakes import list_iam_names
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
@@ -243,13 +246,49 @@ async def test_stand_in_for_minio_and_ordinary_cluster_exclude_each_other(region
     both, eu, _ = regions
     enrolment, other = both.sites[0].parts.enrolment, both.sites[1].region
     ordinary = Application(
-        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=NEWEST
+        cluster=other.cluster,
+        endpoints=(),
+        authorities=other.authorities,
+        has_buckets=False,
+        version=NEWEST,
+        lists_names=True,
     )
     with pytest.raises(SafetyRefused, match="only the joining"):
         await enrolment.admit("token", replace(ordinary, as_minio=True))
     await eu.context.meta.control(SET_MARKER, deadline=soon())
     with pytest.raises(SafetyRefused, match="only the inviting"):
         await enrolment.admit("token", ordinary)
+
+
+async def test_join_refuses_names_that_both_clusters_use_for_different_things(regions, tmp_path, monkeypatch) -> None:
+    both, eu, _ = regions
+    enrolment, other = both.sites[0].parts.enrolment, both.sites[1].region
+    async with object_node(tmp_path / "new") as node, serving(node) as new:
+        for site, bucket in ((eu, "a"), (new, "b")):
+            await site.admin("CreateUser", name="root", admin=True)
+            await site.admin("CreateUser", name="boss", admin=site is new)
+            await site.admin("CreateUser", name=f"only-{bucket}")
+            await site.admin("CreateIamGroup", name="staff")
+            await site.admin("CreateIamRole", name="etl")
+            await site.admin("PutIamPolicy", name="same", document=policy(("Allow", "*", "c/*")))
+            await site.admin("PutIamPolicy", name="own", document=policy(("Allow", "*", f"{bucket}/*")))
+        names = tuple(run_to_completion(list_iam_names(node.meta.view)))
+    old = Application(
+        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=NEWEST
+    )
+    application = replace(old, lists_names=True, names=names)
+    change = AsyncMock(return_value=eu.node.meta.view.federation().charter)
+    monkeypatch.setattr(type(enrolment.paxos), "change", change)
+    monkeypatch.setattr(config_changes, "admit", lambda charter, **_: replace(charter, revision=charter.revision + 1))
+    with pytest.raises(SafetyRefused, match="before 2"):
+        await enrolment.admit("token", old)
+    with pytest.raises(SafetyRefused, match=f"have group/staff, policy/own, role/etl, user/boss, user/{USER}, and"):
+        await enrolment.admit("token", application)
+    with pytest.raises(SafetyRefused, match="have policy/own, and"):
+        await enrolment.admit("token", replace(application, merged=("user/*", "group/staff", "role/etl")))
+    change.assert_not_awaited()
+    await enrolment.admit("token", replace(application, merged=("*",)))
+    change.assert_awaited_once()
 
 
 async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(regions, monkeypatch) -> None:
