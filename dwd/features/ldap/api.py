@@ -65,8 +65,10 @@ class LdapServicer:
 
     async def DeleteLdap(self, request: pb.DeleteLdapRequest, context: Context) -> pb.LdapStatus:
         await self._store.refresh()
-        self._store.require()
-        await self._store.delete(by=str(peer_of(context)))
+        is_finished = self._store.find() is None and await self._store.unmap_people()  # an earlier deletion left some
+        if not is_finished:
+            self._store.require()
+            await self._store.delete(by=str(peer_of(context)))
         return self._describe()
 
     async def SetLdapSignOn(self, request: pb.SetLdapSignOnRequest, context: Context) -> pb.LdapStatus:

@@ -19,7 +19,7 @@ from dwd.base.work import run_to_completion
 from dwd.features.ldap.accounts import Account, format_ldap_time
 from dwd.features.ldap.groups import Memberships
 from dwd.features.ldap.settings import split_rule
-from dwd.features.ldap.store import LdapConfig
+from dwd.features.ldap.store import LdapConfig, plan_unmapping
 from dwd.meta.core.control.iam.details import INLINE, select_prefixed
 from dwd.meta.core.control.iam.entities import (
     BUILT_IN_POLICIES,
@@ -112,21 +112,25 @@ class RightsMapper:
         return ""
 
     def plan_suspension(self, user: str, account: Account | None) -> Attributes:
-        """Returns the attribute changes for an account that is missing, disabled or expired."""
+        """Returns the attribute changes for an account that is missing, disabled or expired.
+
+        The user loses the mapped policies and groups, so that these can be deleted. `plan_update` gives them back.
+        """
+        unmapped = plan_unmapping(self._read(user))
         if account is None:
-            return self._drop_unchanged(user, {LDAP_SUSPENDED: MISSING})
+            return self._drop_unchanged(user, unmapped | {LDAP_SUSPENDED: MISSING})
         disabled_at = max(account.changed, self._read(user).get(LDAP_DISABLED_AT, "0"))
         if not account.changed and STALE_BEFORE not in self._read(user):  # only a new value ends the sessions
             disabled_at = f"{int(disabled_at) + 1:014}"
         wanted = {LDAP_SUSPENDED: account.refusal, LDAP_DISABLED_AT: disabled_at, STALE_BEFORE: disabled_at}
-        return self._drop_unchanged(user, wanted)
+        return self._drop_unchanged(user, unmapped | wanted)
 
     def plan_update(self, account: Account, groups: Collection[str]) -> Attributes:
         """Returns the attribute changes for an account that is in good standing."""
         if self.is_stale(account):
             return {}
         old, reason = self._read(account.user), self.explain_no_access(account.user, groups)
-        wanted = {key: "" for key, value in old.items() if value == FROM_LDAP and ":" in key}
+        wanted = plan_unmapping(old)
         for kind, name in () if reason else self.list_grants(groups) + self.list_kept_denials(account.user, groups):
             wanted[kind.reference(name)] = old.get(kind.reference(name), FROM_LDAP)
         if LDAP_LOGIN not in old:

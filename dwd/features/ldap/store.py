@@ -10,11 +10,13 @@ cannot become an operator here by naming another server. For the same reason, ea
 
 from __future__ import annotations
 
+import asyncio
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
 from functools import lru_cache
 
+from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.single_sign_on import SignOn, SingleSignOn
 from dwd.base.errors import NotFound
@@ -23,11 +25,29 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.features.ldap.groups import Survey, compute_dn_key
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, split_rule
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
+from dwd.meta.core.control.iam.entities import (
+    FROM_LDAP,
+    LDAP_LOGIN,
+    LDAP_SUSPENDED,
+    Attributes,
+    Entity,
+    IamEdit,
+    build_edit,
+)
 from dwd.meta.records import Records
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
-from dwd.objects.iam.directory import DIRECTORY, ORIGIN, SIGN_ON_NAME, Origin, remove_directory, store_directory
+from dwd.objects.iam.directory import (
+    DIRECTORY,
+    NO_DIRECTORY,
+    ORIGIN,
+    SIGN_ON_NAME,
+    Origin,
+    remove_directory,
+    store_directory,
+)
 
 REGIONAL_RECORDS = "ldap.regional"
+USERS_PER_PAGE = 250
 MOVES_MAX = 200
 """How many new DNs are kept for display. Mappings follow their groups regardless."""
 
@@ -193,6 +213,27 @@ class LdapStore:
         await self._regional.remove(DEFAULT)
         await self._identities.remove(DEFAULT)
         await self._origin.remove(DEFAULT)
+        await self.unmap_people()
+
+    async def unmap_people(self) -> bool:
+        """Takes the mapped policies and groups from all people, and returns whether anybody had some.
+
+        They stay suspended until a directory confirms them, because a mapping may have held a Deny.
+        """
+        view, edits = self._meta.view, list[IamEdit]()
+        users = view.iam_names(Entity.USER, LDAP_LOGIN)
+        has_changed = False
+        for start in range(0, len(users), USERS_PER_PAGE):
+            for user in users[start : start + USERS_PER_PAGE]:
+                attributes = view.iam_attributes(Entity.USER, user)
+                if changes := plan_unmapping(attributes):
+                    reason = attributes.get(LDAP_SUSPENDED, NO_DIRECTORY)
+                    edits.append(build_edit(Entity.USER, user, changes | {LDAP_SUSPENDED: reason}))
+            if edits:
+                await iam.commit_iam_edits(self._context, *edits)
+                has_changed, edits = True, []
+            await asyncio.sleep(0)
+        return has_changed
 
     async def set_role_rules(self, rules: Sequence[str], *, by: str) -> None:
         """Replaces the operator roles. Removing a rule signs out all operators from the directory."""
@@ -220,6 +261,11 @@ class LdapStore:
         if sign_on != self.find_sign_on():
             await self._sign_ons.put(SIGN_ON_NAME, sign_on)
             await self.refresh()
+
+
+def plan_unmapping(user: Attributes) -> dict[str, str]:
+    """Returns the attribute changes that remove the policies and groups that a user has from the directory."""
+    return {key: "" for key, value in user.items() if value == FROM_LDAP and ":" in key}
 
 
 def _compute_rule_key(rule: str) -> str:

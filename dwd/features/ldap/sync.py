@@ -30,7 +30,7 @@ from dwd.features.ldap.guessing import REFUSED
 from dwd.features.ldap.reader import DirectoryReader, Parents
 from dwd.features.ldap.rights import MISSING, STALE_BEFORE, RightsMapper, entity_exists
 from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT
-from dwd.features.ldap.store import LdapConfig, LdapStore
+from dwd.features.ldap.store import USERS_PER_PAGE, LdapConfig, LdapStore
 from dwd.meta.core.control.iam.entities import (
     LDAP_SUSPENDED,
     LDAP_USER_PREFIX,
@@ -45,7 +45,7 @@ from dwd.objects.iam.directory import SIGN_ON_PREFIX
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
-USERS_PER_PAGE, USERS_PER_LOOKUP = 250, 50
+USERS_PER_LOOKUP = 50
 LOOKUP_SECONDS = 300.0
 UPDATE_SECONDS = 30.0
 """How long one pass applies changed memberships, so that a mass change does not hold up suspensions."""

@@ -17,6 +17,7 @@ from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.iam.sessions import Issued, SessionRequest
 
+NO_DIRECTORY = "no directory is configured"
 SIGN_ON_NAME = "_ldap"
 SIGN_ON_PREFIX = f"{SINGLE_SIGN_ON}{SIGN_ON_NAME}/"
 """Starts `created_by` in the tokens of operators from the directory. No OIDC provider can have this name."""
@@ -98,5 +99,5 @@ def explain_suspension(view: ControlView, user: str) -> str:
     """Returns why the directory bars the user, or an empty string. It reads only the local replica."""
     attributes = view.iam_attributes(Entity.USER, user)
     if LDAP_LOGIN in attributes and not has_directory(view):
-        return "no directory is configured"
+        return NO_DIRECTORY
     return attributes.get(LDAP_SUSPENDED, "")

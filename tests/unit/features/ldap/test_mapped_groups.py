@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from dwd.api.admin import iam
 from dwd.base.errors import InvalidArgument
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.groups import compute_dn_key
@@ -15,8 +16,9 @@ from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
 from dwd.features.ldap.sign_in import LdapSignIn
 from dwd.features.ldap.store import LdapConfig, LdapStore
+from dwd.features.ldap.sync import SyncPass
 from dwd.features.ldap.verification import verify_config
-from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.iam.entities import LDAP_SUSPENDED, YES, Entity, Verb, build_edit
 from dwd.runtime.clock import SystemClock
 from tests.support.daemons.directories import (
     BASE,
@@ -167,6 +169,33 @@ async def test_sign_in_before_the_next_check_lifts_only_a_deny_that_has_ended(sl
         slapd.modify(f"cn=barred,{base}", "replace", "member", member)
         user = (await LdapSignIn(context).authenticate("ann", WORD, "127.0.0.1")).user
         assert (Entity.POLICY.reference("deny") in context.meta.view.iam_attributes(Entity.USER, user)) == is_denied
+
+
+@pytest.mark.parametrize("ending", ["account", "directory"])
+async def test_leaver_keeps_no_policy_from_being_deleted(slapd: Slapd, context, ending: str) -> None:
+    store, mapped = LdapStore(context), configure(slapd, policies=[f"readonly:{STAFF}", f"deny:{STAFF}"])
+    context.note_event = lambda _: None
+    await store.save(mapped.settings, LOOKUP_WORD)
+    user = (await LdapSignIn(context).authenticate("ann", WORD, "127.0.0.1")).user
+    await iam.commit_iam_edits(context, build_edit(Entity.USER, user, {"policy:writeonly": YES}))
+    if ending == "account":
+        slapd.apply(f"dn: {person_dn('ann')}\nchangetype: delete\n")
+        with closing(LdapClient(CLOCK, threads=1, timeout_seconds=20)) as client:
+            assert await SyncPass(context, client, store.require()).run()
+    else:
+        await store.delete(by="operator/op")
+    await iam.commit_iam_edits(context, build_edit(Entity.POLICY, "deny", {}, Verb.DELETE))
+    attributes = context.meta.view.iam_attributes(Entity.USER, user)
+    assert Entity.POLICY.list_referenced(attributes) == ["writeonly"]
+    assert attributes[LDAP_SUSPENDED]
+
+
+async def test_settings_are_refused_while_disabled_accounts_cannot_be_told(slapd: Slapd) -> None:
+    await verify_config(CLOCK, configure(slapd), (), must_answer=True)
+    slapd.restart(f"access to attrs=pwdAccountLockedTime by * none\n{READ_ALL}")
+    for must_answer in (True, False):
+        with pytest.raises(InvalidArgument, match="pwdAccountLockedTime is hidden"):
+            await verify_config(CLOCK, configure(slapd), (), must_answer=must_answer, is_new_connection=True)
 
 
 async def test_members_that_are_too_many_to_examine_are_reported(slapd: Slapd) -> None:
