@@ -57,7 +57,12 @@ class LdapServicer:
             has_new_groups = is_strict and old is not None and _locate_groups(old.settings) != _locate_groups(settings)
             checked = config.list_mapped_groups() if has_new_groups else added
             findings = await verify_config(
-                self._context.clock, config, checked, must_answer=is_strict, must_exist=is_strict
+                self._context.clock,
+                config,
+                checked,
+                must_answer=is_strict,
+                must_exist=is_strict,
+                is_new_connection=config.is_new_connection(old),
             )
         await self._store.save(settings, password)
         await self._store.bind_groups(findings.survey, overwrite=rebound)

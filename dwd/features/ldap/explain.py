@@ -102,5 +102,5 @@ class SignInExplainer:
 
 
 def _read_groups(account: Account, reader: DirectoryReader) -> tuple[set[str], frozenset[str]]:
-    groups = reader.search_groups(account)
-    return groups, reader.select_mapped(groups)
+    groups, deny_only = reader.search_groups(account)
+    return groups, reader.select_mapped(groups, deny_only)

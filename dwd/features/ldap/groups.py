@@ -16,6 +16,7 @@ NOT_FOUND = "is not found below the group base"
 NOT_A_GROUP = "is not a group"
 DYNAMIC = "is a dynamic group, whose members dwd cannot check"
 REPLACED = "is now another group than the one that was mapped"
+DISTRIBUTION = "is a distribution group, which allows nothing"
 _KEY_BYTES = 12
 
 
@@ -29,6 +30,8 @@ class MappedGroup:
     problem: str = ""
     """Why its members are unknown."""
     has_moved: bool = False
+    is_distribution: bool = False
+    """Whether Active Directory gives no rights through it."""
 
 
 @frozen
@@ -44,6 +47,7 @@ class Survey:
 
     def describe_problems(self) -> str:
         problems = [f"{dn} {group.problem}" for dn, group in sorted(self.groups.items()) if group.problem]
+        problems += [f"{dn} {DISTRIBUTION}" for dn, group in sorted(self.groups.items()) if group.is_distribution]
         return f"some mappings cannot be applied: {join_first_few(problems)}" if problems else ""
 
 
@@ -52,6 +56,8 @@ class Memberships(frozenset[str]):
 
     unknown: frozenset[str] = frozenset()
     """The mapped groups whose members cannot be read. The person may be one of them."""
+    deny_only: frozenset[str] = frozenset()
+    """The mapped groups that contain the person only through a distribution group, or as one of all users."""
 
 
 @lru_cache(maxsize=2 * RULES_MAX + ROLE_RULES_MAX)

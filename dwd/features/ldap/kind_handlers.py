@@ -87,5 +87,8 @@ class LdapSignOnHandler(Handler[LdapSignOnEntry]):
 async def _verify(handler: Handler[Any], config: LdapConfig) -> None:
     from dwd.features.ldap.verification import verify_config  # noqa: PLC0415 - it loads the LDAP library
 
-    added = config.list_added_groups(LdapStore(handler.context).find())
-    handler.warnings += (await verify_config(handler.context.clock, config, added)).warnings
+    old = LdapStore(handler.context).find()
+    findings = await verify_config(
+        handler.context.clock, config, config.list_added_groups(old), is_new_connection=config.is_new_connection(old)
+    )
+    handler.warnings += findings.warnings

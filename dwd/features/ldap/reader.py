@@ -6,6 +6,7 @@ person at all, or no group with a member, therefore counts as unavailable.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -43,10 +44,16 @@ TERMS_MAX = 100
 GROUPS_PER_PERSON_MAX, MEMBERSHIPS_MAX = 20_000, 5_000_000
 OUTSIDERS_MAX = 200
 """How many members outside the group base are read to find out whether they are groups."""
-Parents = Mapping[str, Sequence[str]]
-"""The groups that directly contain each member. DNs are normalized, and a memberUid starts with a colon."""
+_SECURITY_ENABLED = 0x8000_0000
+"""The bit of `groupType` without which Active Directory gives no rights through a group."""
+_ALL_USERS = ("S-1-1-0", "S-1-5-11", "S-1-5-15")
+"""The SIDs of Everyone, Authenticated Users and This Organization."""
 _ACTIVE_DIRECTORY = b"1.2.840.113556.1.4.800"
 _PASSWORD_POLICY = b"1.3.6.1.4.1.42.2.27.8.5.1"
+_ROOT_ATTRIBUTES = (
+    *("supportedCapabilities", "supportedControl", "objectClass", "vendorName"),
+    *("defaultNamingContext", "configurationNamingContext"),
+)
 _GROUP_CLASSES = {
     "groupOfNames": "member",
     "groupOfUniqueNames": "uniqueMember",
@@ -57,6 +64,12 @@ _GROUP_CLASSES = {
 """The attribute in which each class of group lists its members."""
 
 
+class Parents(dict[str, list[str]]):
+    """The groups that directly contain each member. DNs are normalized, and a memberUid starts with a colon."""
+
+    distribution_groups: frozenset[str] = frozenset()
+
+
 class DirectoryReader:
     """Methods block, and raise Unavailable."""
 
@@ -64,9 +77,7 @@ class DirectoryReader:
         self.connection, self.config, self._now_ms = connection, config, now_ms
         settings = config.settings
         connection.bind_lookup_account(config.password)
-        self._root = (
-            connection.read("", ["supportedCapabilities", "supportedControl", "objectClass", "vendorName"]) or {}
-        )
+        self._root = connection.read("", _ROOT_ATTRIBUTES) or {}
         self.is_active_directory = _ACTIVE_DIRECTORY in self._root.get("supportedcapabilities", ())
         self._user_base, self._group_base = settings.user_base, settings.group_base or settings.user_base
         if self.is_active_directory:
@@ -80,6 +91,14 @@ class DirectoryReader:
         self._candidates = people + settings.user_filter
         self.id_attribute = "objectGUID" if self.is_active_directory else config.id_attribute or self._detect_id()
         self._people = f"({self.id_attribute}=*){self._candidates}"
+        self._group_attributes = [self.id_attribute, "memberURL", *(["groupType"] if self.is_active_directory else [])]
+        self._domain = self._read_root("defaultnamingcontext") if self.is_active_directory else ""
+        """The DN of the server's Active Directory domain."""
+        self._all_users = [
+            f"cn={sid},cn=ForeignSecurityPrincipals,{self._domain}" for sid in _ALL_USERS if self._domain
+        ]
+        self._distribution_groups: set[str] = set()
+        """The normalized DNs of the distribution groups that this reader has seen."""
         self._primary_groups: dict[bytes, list[str]] = {b"": []}
         self._seen_ids: dict[str, str] = {}
         """The ID of each group that a search has returned, by DN. A group without an ID has its DN instead."""
@@ -113,7 +132,11 @@ class DirectoryReader:
             raise Unavailable("ldap.unavailable", message)
 
     def find_by_login(self, login: str) -> list[Account]:
-        return self._find_accounts([f"({name}={escape(login)})" for name in self.login_attributes])
+        accounts = self._find_accounts([f"({name}={escape(login)})" for name in self.login_attributes])
+        if accounts or not (name := self._strip_domain(login)):
+            return accounts
+        found = self._find_accounts([f"(sAMAccountName={escape(name)})"])
+        return [account for account in found if _name_domain(account.dn) == _name_domain(self._domain)]
 
     def find_by_user(self, users: Sequence[str]) -> dict[str, Account]:
         """Returns the accounts of those dwd users who are still in the directory."""
@@ -129,31 +152,30 @@ class DirectoryReader:
         self.connection.bind_lookup_account(self.config.password)
         return refusal
 
-    def search_groups(self, account: Account) -> set[str]:
-        """Returns the DNs of all of a person's groups, by searching upward one level at a time."""
+    def search_groups(self, account: Account) -> tuple[set[str], set[str]]:
+        """Returns the DNs of the groups that give a person rights, and of those that only bind them by a Deny."""
         groups = set(self._find_primary_group(account))
         terms = self._build_member_terms([account.dn, *groups]) + [f"(memberUid={escape(uid)})" for uid in account.uids]
-        while terms:
-            new = self._search_groups(terms).keys() - groups
-            groups |= new
-            if len(groups) > GROUPS_PER_PERSON_MAX:
-                raise Unavailable("ldap.unavailable", f"{account.dn} is in over {GROUPS_PER_PERSON_MAX} groups")
-            terms = self._build_member_terms(new)
-        if len(groups) <= 1:  # a primary group is visible even if members are not
+        reached = self._search_upward(account, terms, groups, through_lists=False)
+        if len(reached) <= 1:  # a primary group is visible even if members are not
             self.require_groups()
-        return groups
+        lists = {dn for dn in reached if normalize_dn(dn) in self._distribution_groups}
+        groups, terms = reached - lists, self._build_member_terms([*lists, *self._all_users])
+        return groups, self._search_upward(account, terms, reached, through_lists=True) - groups
 
-    def select_mapped(self, groups: Iterable[str]) -> frozenset[str]:
+    def select_mapped(self, groups: Iterable[str], deny_only: Iterable[str] = ()) -> frozenset[str]:
         """Returns those of the groups that are mapped, as the settings spell them."""
-        identities = {self._seen_ids.get(dn) or self.read_group(dn).id or dn for dn in groups}
-        return self._build_memberships(
-            dn for dn, group in self._located.items() if (group.id or group.dn) in identities
-        )
+
+        def select(dns: Iterable[str]) -> list[str]:
+            identities = {self._seen_ids.get(dn) or self.read_group(dn).id or dn for dn in dns}
+            return [dn for dn, group in self._located.items() if (group.id or group.dn) in identities]
+
+        return self._build_memberships(select(groups), select(deny_only))
 
     def find_memberships(self, account: Account) -> frozenset[str]:
         """Returns a person's mapped groups, even if the person has more groups than a search returns."""
         try:
-            return self.select_mapped(self.search_groups(account))
+            return self.select_mapped(*self.search_groups(account))
         except Truncated:
             return self.resolve_mapped(account, self._parents)
 
@@ -166,7 +188,7 @@ class DirectoryReader:
             return MappedGroup(
                 problem=NOT_A_GROUP if self.connection.find(dn, ["1.1"], f"(&{self._people})") else NOT_FOUND
             )
-        if entry := self.connection.find(dn, [self.id_attribute, "memberURL"], self._groups):
+        if entry := self.connection.find(dn, self._group_attributes, self._groups):
             return self._describe_group(*entry)
         if (values := self.connection.read(dn, ["memberURL"])) is None:
             return MappedGroup(problem=NOT_FOUND)
@@ -176,10 +198,10 @@ class DirectoryReader:
         """Reads the mapped groups and all groups nested in them. Its cost does not depend on other memberships."""
         self.require_groups()
         try:
-            known, is_listed = _index_dns(dn for dn, _ in self.connection.search(self._group_base, self._groups)), True
+            known, is_listed = _index_dns(self._list_groups()), True
         except Truncated:
             known, is_listed = {}, False
-        parents, count = defaultdict[str, list[str]](list), 0
+        parents, count = Parents(), 0
         level = _index_dns({group.dn for group in self._located.values() if group.dn})
         while level:
             new = {}
@@ -191,7 +213,7 @@ class DirectoryReader:
                 for member, dn in self._read_members(dns[0]):
                     if dn and member not in parents and member not in self._mapped:
                         new[member] = dn
-                    parents[member].append(group)
+                    parents.setdefault(member, []).append(group)
                     if (count := count + 1) > MEMBERSHIPS_MAX:
                         raise Unavailable("ldap.unavailable", f"the mapped groups have over {MEMBERSHIPS_MAX} members")
             inside = {member: dn for member, dn in new.items() if _is_below(member, self._group_base)}
@@ -201,11 +223,13 @@ class DirectoryReader:
             if not is_listed:
                 known = _index_dns(self._search_groups(sorted(set(map(build_rdn_filter, inside.values())))))
             level = {member: known[member] for member in inside if member in known}
+        parents.distribution_groups = frozenset(self._distribution_groups)
         return parents
 
     def list_incomplete_groups(self, parents: Parents) -> frozenset[str]:
         """Returns the mapped groups with members that are not read. Call `read_parents` on this reader first."""
-        return self._walk_up(set(map(normalize_dn, [*self._hidden, *self._list_unread_groups(parents)])), parents)
+        unread = set(map(normalize_dn, [*self._hidden, *self._list_unread_groups(parents)]))
+        return frozenset(self._list_spellings(_walk_up(unread, parents)))
 
     def list_blind_spots(self, parents: Parents) -> list[str]:
         """Returns which changes in the directory would go unnoticed. Call `read_parents` on this reader first."""
@@ -220,21 +244,63 @@ class DirectoryReader:
             )
         if self._hidden:
             spots.append(f"the members of {join_first_few(sorted(self._hidden))} are hidden from the lookup account")
-        if hidden := self._find_hidden_state():
-            where = ", and do not use a global catalog's port" if self.is_active_directory else ""
-            spots.append(f"{hidden} is hidden, so people may keep their keys (let the lookup account read it{where})")
-        return spots
+        if holders := [group for dn in self._all_users for group in parents.get(normalize_dn(dn), ())]:
+            spots.append(
+                f"members such as Authenticated Users get only the Deny of {join_first_few(sorted(set(holders)))} "
+                "(add Domain Users instead)"
+            )
+        return [*spots, *filter(None, [self.explain_hidden_state()])]
+
+    def explain_hidden_state(self) -> str:
+        """Returns why the end of an account would go unnoticed, or an empty string."""
+        if not (hidden := self._find_hidden_state()):
+            return ""
+        where = ", and do not use a global catalog's port" if self.is_active_directory else ""
+        return f"{hidden} is hidden, so people may keep their keys (let the lookup account read it{where})"
 
     def resolve_mapped(self, account: Account, parents: Parents) -> frozenset[str]:
         """Returns a person's mapped groups according to the result of `read_parents`."""
         new = {*map(normalize_dn, [account.dn, *self._find_primary_group(account)]), *map(":{}".format, account.uids)}
-        return self._walk_up(new, parents)
+        groups = _walk_up(new, parents, parents.distribution_groups)
+        if not self.is_active_directory:
+            return self._build_memberships(self._list_spellings(groups), ())
+        others = _walk_up(new.union(map(normalize_dn, self._all_users)), parents) - groups
+        return self._build_memberships(self._list_spellings(groups), self._list_spellings(others))
 
-    def _walk_up(self, new: set[str], parents: Parents) -> frozenset[str]:
-        reached = set(new)
-        while new := {group for member in new for group in parents.get(member, ())} - reached:
-            reached |= new
-        return self._build_memberships(dn for group in reached for dn in self._mapped.get(group, ()))
+    def _list_spellings(self, groups: Iterable[str]) -> list[str]:
+        return [dn for group in groups for dn in self._mapped.get(group, ())]
+
+    def _search_upward(self, account: Account, terms: list[str], known: set[str], *, through_lists: bool) -> set[str]:
+        """Returns `known`, the groups that match the terms, and those above them. It searches one level at a time."""
+        groups = set(known)
+        while terms:
+            new = {dn: group for dn, group in self._search_groups(terms).items() if dn not in groups}
+            groups.update(new)
+            if len(groups) > GROUPS_PER_PERSON_MAX:
+                raise Unavailable("ldap.unavailable", f"{account.dn} is in over {GROUPS_PER_PERSON_MAX} groups")
+            terms = self._build_member_terms(dn for dn in new if through_lists or not new[dn].is_distribution)
+        return groups
+
+    def _list_groups(self) -> list[str]:
+        """Returns the DNs of all groups, and notes the distribution groups. Raises Truncated."""
+        attribute = "groupType" if self.is_active_directory else "1.1"
+        entries = self.connection.search(self._group_base, self._groups, [attribute])
+        return [self._describe_group(dn, values).dn for dn, values in entries]
+
+    def _read_root(self, attribute: str) -> str:
+        return min(self._root.get(attribute, ()), default=b"").decode(errors="replace")
+
+    def _strip_domain(self, login: str) -> str:
+        r"""Returns the name in DOMAIN\name or name@domain if that is this server's domain, or an empty string."""
+        if not self._domain or self.config.settings.login_attribute:
+            return ""
+        short_domain, _, name = login.rpartition("\\")
+        if short_domain:
+            query = f"(&(nETBIOSName={escape(short_domain)})(nCName={escape(self._domain)}))"
+            is_own = self.connection.has_match(f"cn=Partitions,{self._read_root('configurationnamingcontext')}", query)
+            return name if is_own else ""
+        name, _, domain = login.rpartition("@")
+        return name if domain.lower() == _name_domain(self._domain) else ""
 
     @cached_property
     def _parents(self) -> Parents:
@@ -286,14 +352,14 @@ class DirectoryReader:
                 ]
         return unread
 
-    def _build_memberships(self, dns: Iterable[str]) -> Memberships:
+    def _build_memberships(self, dns: Iterable[str], deny_only: Iterable[str]) -> Memberships:
         memberships = Memberships(dns)
-        memberships.unknown = self._unknown
+        memberships.unknown, memberships.deny_only = self._unknown, frozenset(deny_only)
         return memberships
 
     def _search_groups(self, terms: Sequence[str]) -> dict[str, MappedGroup]:
         """Returns the groups that match one of the terms, by DN."""
-        attributes = [self.id_attribute, "memberURL"]
+        attributes = self._group_attributes
         groups = {
             dn: self._describe_group(dn, values)
             for query in _split_alternatives(terms)
@@ -303,8 +369,17 @@ class DirectoryReader:
         return groups
 
     def _describe_group(self, dn: str, values: Values) -> MappedGroup:
+        """Interprets a group's entry. In a domain, a group that hides its type counts as a distribution group."""
+        is_distribution = self.is_active_directory and not any(
+            int(flags) & _SECURITY_ENABLED for flags in values.get("grouptype", ())
+        )
+        if is_distribution:
+            self._distribution_groups.add(normalize_dn(dn))
         return MappedGroup(
-            dn=dn, id=parse_id(values, self.id_attribute), problem=DYNAMIC if values.get("memberurl") else ""
+            dn=dn,
+            id=parse_id(values, self.id_attribute),
+            problem=DYNAMIC if values.get("memberurl") else "",
+            is_distribution=is_distribution,
         )
 
     def _build_id_term(self, text: str) -> str:
@@ -370,10 +445,11 @@ class DirectoryReader:
     def _hides_members(self, group: str) -> bool:
         """Judges a group that shows no members. Only an empty one passes a test for their absence.
 
-        Active Directory treats a hidden attribute as absent.
+        Active Directory treats a hidden attribute as absent, but its members still name the group in `memberOf`.
         """
         if self.is_active_directory:
-            return False
+            query = f"(memberOf={escape(group)})"
+            return any(self.connection.has_match(base, query) for base in {self._user_base, self._group_base})
         classes = set(map(bytes.lower, (self.connection.read(group, ["objectClass"]) or {}).get("objectclass", ())))
         attributes = {attribute for name, attribute in _GROUP_CLASSES.items() if name.lower().encode() in classes}
         return not all(self.connection.find(group, ["1.1"], f"(!({name}=*))") for name in attributes)
@@ -395,6 +471,20 @@ class DirectoryReader:
                     yield (f":{text}", "") if name == "memberuid" else (normalize_dn(text), text)
                 if ";range=" in name and (last := name.rpartition("-")[2]).isdecimal():
                     attributes = [f"member;range={int(last) + 1}-*"]
+
+
+def _walk_up(members: set[str], parents: Parents, skipped: frozenset[str] = frozenset()) -> set[str]:
+    """Returns the members, and all groups that contain them on a path without a `skipped` group."""
+    reached, new = set(members), members
+    while new := {group for member in new for group in parents.get(member, ())} - reached - skipped:
+        reached |= new
+    return reached
+
+
+def _name_domain(dn: str) -> str:
+    """Returns the DNS name of the domain that a DN is in."""
+    match = re.search(r"(?:,dc='[^']*')+$", f",{normalize_dn(dn)}")
+    return ".".join(re.findall(r"'([^']*)'", match[0])) if match else ""
 
 
 def _index_dns(dns: Iterable[str]) -> dict[str, list[str]]:

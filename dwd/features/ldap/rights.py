@@ -75,16 +75,21 @@ class RightsMapper:
         return sorted({grant for dn in groups for grant in self._grants.get(dn, ())})
 
     def list_kept_denials(self, user: str, groups: Collection[str]) -> list[tuple[Entity, str]]:
-        """Returns the grants with a Deny whose groups cannot be read, unless the person is known to lack them."""
-        if not (isinstance(groups, Memberships) and groups.unknown):
+        """Returns the grants with a Deny that bind the person, although their groups allow the person nothing.
+
+        Those of a group that cannot be read do so unless the person is known to lack them.
+        """
+        if not (isinstance(groups, Memberships) and (groups.unknown or groups.deny_only)):
             return []
         old = self._read(user)
         is_known = LDAP_LOGIN in old and LDAP_SUSPENDED not in old
-        return [
+        possible = {
             (kind, name)
-            for kind, name in sorted(set(self.list_grants(groups.unknown)) - set(self.list_grants(groups)))
-            if (not is_known or old.get(kind.reference(name)) == FROM_LDAP) and "Deny" in self._read_effects(kind, name)
-        ]
+            for kind, name in self.list_grants(groups.unknown)
+            if not is_known or old.get(kind.reference(name)) == FROM_LDAP
+        }
+        binding = possible.union(self.list_grants(groups.deny_only)).difference(self.list_grants(groups))
+        return [grant for grant in sorted(binding) if "Deny" in self._read_effects(*grant)]
 
     def list_denying_groups(self, user: str, groups: Collection[str]) -> set[str]:
         """Returns the mapped groups whose Deny the person escapes only if all their members can be read."""
@@ -99,7 +104,7 @@ class RightsMapper:
             return UNMAPPED
         for kind, name in self.list_kept_denials(user, groups):
             if "Allow" in self._read_effects(kind, name):
-                return f"the {kind.label} {name} has a Deny, and its directory group cannot be read"
+                return f"the {kind.label} {name} has a Deny, and its directory group cannot be read or allows nothing"
             grants.append((kind, name))
         for kind, name in grants:
             if not entity_exists(self._view, kind, name):

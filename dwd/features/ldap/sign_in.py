@@ -93,7 +93,7 @@ class LdapSignIn:
             self._accounts.record_failure(account.user, address)
             raise _build_refusal()
         self._accounts.record_success(account.user, address)
-        return account, reader.select_mapped(reader.search_groups(account))
+        return account, reader.select_mapped(*reader.search_groups(account))
 
     async def _save_user(self, user: str, changes: Attributes) -> None:
         context = self._context
@@ -123,6 +123,7 @@ async def confirm_memberships(
         confirmed.unknown = frozenset(denying)
     if isinstance(groups, Memberships):
         confirmed.unknown |= groups.unknown
+        confirmed.deny_only = groups.deny_only
     return confirmed
 
 

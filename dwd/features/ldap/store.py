@@ -97,6 +97,11 @@ class LdapConfig:
         roles = set(self.role_rules) - set(old.role_rules if old else ())
         return {dn for _, _, dn in grants} | {split_rule(rule)[1] for rule in roles}
 
+    def is_new_connection(self, old: LdapConfig | None) -> bool:
+        """Returns whether other servers, another lookup account or other people would be used than with `old`."""
+        names = ("servers", "bind_dn", "user_base")
+        return old is None or any(getattr(self.settings, name) != getattr(old.settings, name) for name in names)
+
     def select_groups(self, dns: Collection[str]) -> LdapConfig:
         """Returns a configuration that maps only these groups, and no operator roles."""
         rules = {"policies": self.settings.policies, "groups": self.settings.groups}

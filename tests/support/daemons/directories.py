@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -132,6 +133,9 @@ def run_slapd(root: Path, entries: str) -> Iterator[Slapd]:
         server.stop()
 
 
+_ADMIN_WORD = "Admin word 1"
+
+
 class Samba:
     def __init__(self, root: Path) -> None:
         root.mkdir()
@@ -146,13 +150,35 @@ class Samba:
         options |= {"vfs objects": "dfs_samba4 acl_xattr xattr_tdb"}
         self.options = [f"--option={name}={value}" for name, value in options.items()]
         names = ("--realm=CORP.TEST", "--domain=CORP", "--host-name=dc1", "--host-ip=127.0.0.1", "--dns-backend=NONE")
-        self.tool("domain", "provision", f"--targetdir={root}", *names, *self.options)
+        self.tool("domain", "provision", f"--targetdir={root}", f"--adminpass={_ADMIN_WORD}", *names, *self.options)
 
     def tool(self, *arguments: str) -> str:
         command = [find_program("samba-tool"), *arguments, "-s", self.config]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr[-2000:]
         return done.stdout
+
+    def ask(self, program: str, *arguments: str, ldif: str = "") -> str:
+        """Runs a program such as ldapsearch as the domain's administrator."""
+        login = ("-xH", "ldap://127.0.0.1", "-ZZ", "-D", "Administrator@corp.test", "-w", _ADMIN_WORD)
+        done = subprocess.run(
+            [find_program(program), *login, *arguments],
+            input=ldif,
+            env={"LDAPTLS_REQCERT": "never"},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+        assert done.returncode == 0, done.stderr[-2000:]
+        return done.stdout
+
+    def is_in_token(self, group: str, person: str) -> bool:
+        """Returns whether Windows would give the person the rights of the group. Both are DNs."""
+
+        def read(dn: str, attribute: str) -> list[str]:
+            return re.findall(r":: (\S+)", self.ask("ldapsearch", "-LLL", "-s", "base", "-b", dn, attribute))
+
+        return read(group, "objectSid")[0] in read(person, "tokenGroups")
 
 
 @contextmanager

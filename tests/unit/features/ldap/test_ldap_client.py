@@ -114,7 +114,7 @@ async def test_groups_are_complete_in_both_directions_or_the_lookup_fails(slapd:
     def check(reader: DirectoryReader) -> None:
         for name, expected in (("busy", MAPPED[3:]), ("ann", MAPPED[:3]), (ODD, MAPPED[:1])):
             (account,) = reader.find_by_login(name)
-            assert reader.select_mapped(reader.search_groups(account)) == set(expected)
+            assert reader.select_mapped(*reader.search_groups(account)) == set(expected)
             assert reader.resolve_mapped(account, reader.read_parents()) == set(expected)
 
     with pytest.raises(Unavailable, match="truncated"):
@@ -159,7 +159,7 @@ async def test_group_with_a_similar_name_gets_no_rights(tmp_path) -> None:
     def check(reader: DirectoryReader) -> None:
         for name, expected in (("eve", set()), ("ann", {mapped})):
             (account,) = reader.find_by_login(name)
-            assert reader.select_mapped(reader.search_groups(account)) == expected
+            assert reader.select_mapped(*reader.search_groups(account)) == expected
             assert reader.resolve_mapped(account, reader.read_parents()) == expected
 
     with run_slapd(tmp_path / "slapd", "".join(entries)) as server:

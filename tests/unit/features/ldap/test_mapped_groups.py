@@ -12,7 +12,7 @@ from dwd.api.admin import iam
 from dwd.base.errors import InvalidArgument
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.groups import compute_dn_key
-from dwd.features.ldap.reader import DirectoryReader
+from dwd.features.ldap.reader import DirectoryReader, Parents
 from dwd.features.ldap.settings import LdapSettings
 from dwd.features.ldap.sign_in import LdapSignIn
 from dwd.features.ldap.store import LdapConfig, LdapStore
@@ -112,7 +112,7 @@ async def test_hidden_attribute_is_named(slapd: Slapd, attribute: str) -> None:
 async def test_global_catalog_is_reported(slapd: Slapd) -> None:
     def pretend(reader: DirectoryReader) -> list[str]:
         reader.is_active_directory = True
-        return reader.list_blind_spots({})
+        return reader.list_blind_spots(Parents())
 
     assert "accountExpires is hidden" in (await look_up(configure(slapd), pretend))[0]
 
