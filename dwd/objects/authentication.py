@@ -38,6 +38,6 @@ class Credentials(Protocol):
         """Looks up temporary credentials like `find`. Raises PermissionDenied if they are expired or revoked."""
         ...
 
-    def is_revoked(self, signature: str) -> bool:
-        """Returns whether the presigned URL with this signature was revoked. Call it right after `find`."""
+    def is_revoked(self, signature: str, creator: str) -> bool:
+        """Returns whether this presigned URL, or the creator that it names, was revoked. Call it right after `find`."""
         ...

@@ -71,8 +71,8 @@ class ControlCredentials:
         self._policies = PolicyReader(view)
         self._opened: dict[tuple[str, str], tuple[int, Credential]] = {}
 
-    def is_revoked(self, signature: str) -> bool:
-        return is_revoked(self._view, signature)
+    def is_revoked(self, signature: str, creator: str) -> bool:
+        return is_revoked(self._view, signature, creator)
 
     async def find(self, access_key: str) -> Credential | None:
         return await self._find(access_key, "") or self.guests.get(access_key)

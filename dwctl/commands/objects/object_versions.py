@@ -101,7 +101,7 @@ def unshare(
 ) -> None:
     """Revoke a shared link. The access key that signed it keeps working."""
     reply = client.change(client.browsing.UnshareObject, client.browsing_pb.UnshareObjectRequest(link_id=link_id))
-    others = f"; run this in {', '.join(reply.other_regions)} too" if reply.other_regions else ""
+    others = f"; replication takes that to {', '.join(reply.other_regions)}" if reply.other_regions else ""
     sink.print_result(as_document(reply), f"this cluster now rejects any link with that ID{others}")
 
 

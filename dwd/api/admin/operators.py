@@ -35,6 +35,7 @@ from dwd.meta.core.control.rows import OperatorRow, Role, Standing
 from dwd.net.pki.peers import Peer, parse_identity
 from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
 from dwd.net.pki.trust import build_ca_bundle
+from dwd.objects.revoked_links import end_links_of
 
 EMERGENCY = timedelta(days=1)
 """How long a certificate that was issued without a quorum works, unless the quorum returns."""
@@ -112,8 +113,9 @@ async def renew_operator(context: AdminContext, peer: Peer, request: bytes) -> I
 
 
 async def revoke_operator(context: AdminContext, name: str, *, by: str) -> OperatorRow:
-    """Revokes the operator's certificates. Raises NotFound, or SafetyRefused for the last admin."""
+    """Revokes the operator's certificates and links. Raises NotFound, or SafetyRefused for the last admin."""
     await context.meta.control(RevokeOperator(name=name), deadline=context.deadline())
+    await end_links_of(context.meta, context.clock, f"operator/{name}")
     _log.warning("operator revoked", operator=name, by=by)
     return await find_operator(context, name)
 

@@ -1,4 +1,4 @@
-"""Copies into replicated records whatever is stored only in the forms of release 1.4."""
+"""Copies into replicated records whatever is stored only in the forms of earlier releases."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.iam.directory import DIRECTORY
 from dwd.objects.iam.revoked_sessions import convert_revocations
+from dwd.objects.revoked_links import convert_revoked_links
 
 
 async def convert_records(meta: MetaClient, clock: Clock, ring: Keyring) -> None:
@@ -19,5 +20,6 @@ async def convert_records(meta: MetaClient, clock: Clock, ring: Keyring) -> None
     """
     await meta.refresh_view(deadline=clock.monotonic() + CALL_SECONDS)
     await convert_revocations(meta, clock)
+    await convert_revoked_links(meta, clock)
     await convert_pages(meta, clock, ring)
     await ReplicatedRecords(DIRECTORY, meta=meta, clock=clock, ring=ring).copy_to_record(DEFAULT)

@@ -8,7 +8,7 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.users import find_first_admin
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
-from dwd.meta.core.control.api_tokens import ACT_AS_USERS
+from dwd.meta.core.control.api_tokens import ACT_AS_USERS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken, RevokeApiToken
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
@@ -18,6 +18,7 @@ from dwd.meta.view import ControlView
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.net.pki.peers import Peer
 from dwd.objects.core.names import BUCKET_NAME, KEY
+from dwd.objects.revoked_links import end_links_of
 
 DAYS_DEFAULT = 90
 DAYS_MAX = 3 * 366
@@ -107,10 +108,16 @@ async def list_tokens(context: AdminContext) -> list[ApiTokenRow]:
 
 
 async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiTokenRow:
-    """Revokes a token. Every node rejects it within seconds. Raises NotFound."""
+    """Revokes a token. Every node rejects it within seconds. Raises NotFound.
+
+    Its links end too, unless a person's own sign-in has only replaced it.
+    """
     await context.meta.control(RevokeApiToken(token=token), deadline=context.deadline())
     _log.warning("token revoked", id=token, by=by)
-    return await find_token(context, token)
+    row = await find_token(context, token)
+    if not (by == row.created_by and by.startswith(SINGLE_SIGN_ON)):
+        await end_links_of(context.meta, context.clock, f"token/{token}")
+    return row
 
 
 def get_token_state(row: ApiTokenRow, now_ms: int) -> str:

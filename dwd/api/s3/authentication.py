@@ -30,6 +30,7 @@ from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.authentication import Credential, Credentials
 from dwd.objects.iam.sessions import SESSION_PREFIX
+from dwd.objects.revoked_links import CREATOR
 from dwd.objects.s3protocol.signing import ALGORITHM, UNSIGNED_PAYLOAD, SigningKeys, sigv2_error
 from dwd.objects.values import Caller
 
@@ -100,7 +101,7 @@ class Authenticator:
             check_signed_method(head, partial(verify, claim=claim, key=key))
             raise
         _record_caller(request, credential, presigned=claim.presigned)
-        if claim.presigned and self._credentials.is_revoked(claim.signature):
+        if claim.presigned and self._credentials.is_revoked(claim.signature, head.query.get(CREATOR, "")):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         if assumed:
             head = with_assumed_payload(head, allow_data=self._takes_uploads_without_hash)

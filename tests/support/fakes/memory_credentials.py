@@ -12,5 +12,5 @@ class MemoryCredentials:
     async def find(self, access_key: str) -> Credential | None:
         return self._credentials.get(access_key)
 
-    def is_revoked(self, signature: str) -> bool:
+    def is_revoked(self, signature: str, creator: str) -> bool:
         return False

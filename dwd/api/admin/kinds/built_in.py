@@ -137,6 +137,7 @@ KINDS = (
         name="revoked_links",
         title="Revoked links",
         records={"share.revoked": Saved("revoked link")},
+        replication=Replication.ALL_REGIONS,
     ),
     Kind(
         name="revoked_sessions",

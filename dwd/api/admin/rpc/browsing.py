@@ -16,7 +16,7 @@ from dwd.base import subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.base.units import DAY_SECONDS, format_duration
+from dwd.base.units import format_duration
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.iam.entities import GENERATION, STS_USER, Entity
@@ -29,15 +29,23 @@ from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import object_info
 from dwd.objects.core.names import KEY, NULL
 from dwd.objects.encryption import NOT_ENCRYPTED
-from dwd.objects.revoked_links import LINK_ID_DIGITS, REVOKED_LINKS, link_id
+from dwd.objects.revoked_links import (
+    CREATOR,
+    LINK_ID_DIGITS,
+    LINK_SECONDS_MAX,
+    REVOKED_LINKS,
+    REVOKED_MS,
+    Revocation,
+    compute_creator_id,
+    link_id,
+    replicate_revocations,
+)
 from dwd.objects.s3client.core.address import ServerAddress, normalize_endpoint
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.values import NO_CONDITION, CopySource, Deletion, ObjectInfo, Precondition, Sighting, VersionRequest
 from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
 
-LINK_SECONDS_MAX = 7 * DAY_SECONDS
-"""The longest lifetime that Signature Version 4 allows."""
 KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
 """The most links that can be in the revoked state at once.
@@ -45,8 +53,6 @@ REVOKED_MAX = 900
 S3 gateways read only the first page of the stored revocations. The limit is below the page size, so that revocations
 that are added concurrently also fit in that page.
 """
-REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
-"""How long a revocation is kept. This exceeds the lifetime of any link, even with clock skew."""
 
 
 @frozen
@@ -54,11 +60,6 @@ class Link:
     url: str = field(repr=False)
     expires_unix_ms: int
     access_key: str
-
-
-@frozen
-class Revocation:
-    until_unix_ms: int
 
 
 class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
@@ -160,8 +161,8 @@ async def create_share_link(
 ) -> Link:
     """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
 
-    The link is signed with `keys`, or else with a key of the bucket's owner. It is returned only after its creation is
-    recorded in the cluster's event log.
+    The link is signed with `keys`. Without them, it is signed with a key of the bucket's owner, and ends when `by` is
+    revoked. It is returned only after its creation is recorded in the cluster's event log.
     """
     if not 0 < seconds <= LINK_SECONDS_MAX:
         raise InvalidArgument(
@@ -172,11 +173,13 @@ async def create_share_link(
     )
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
+    query = [("versionId", version)] if version else []
     if keys is None:
+        query.append((CREATOR, compute_creator_id(context.meta.view, by)))
         keys = await _find_signing_key(
             context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner
         )
-    request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
+    request = Request(method="GET", key=key, query=tuple(query))
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
     text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
@@ -192,7 +195,7 @@ def link_id_of_url(url: str) -> str:
 
 
 async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> None:
-    """Revokes the link with this id in this region. Raises InvalidArgument or Busy."""
+    """Revokes the link with this id in all regions. Raises InvalidArgument or Busy."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "run `dwctl events --kind object.shared` to list link ids"
         raise InvalidArgument("share.id", f"a link id must be {LINK_ID_DIGITS} hex digits", hint=hint)
@@ -209,6 +212,7 @@ async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> Non
             hint=hint,
         )
     event = RecordEvent(kind="object.unshared", text=f"link {link} was revoked", about=(), by=by)
+    await replicate_revocations(context.meta, context.clock, {link: now_ms + REVOKED_MS})
     await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
 
 

@@ -41,6 +41,7 @@ from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import parse_bucket_rules
 from dwd.objects.iam.stand_in import stands_in_for_minio
+from dwd.objects.revoked_links import end_links_of
 from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
@@ -119,6 +120,8 @@ class Holders:
         }
         with suppress(NotFound):
             await self._meta.control(commands[entry.kind], deadline=self._deadline())
+            if entry.kind in {"operator", "token"}:
+                await end_links_of(self._meta, self._clock, entry.holder)
 
     async def _collect_bucket_rights(self) -> defaultdict[str, list[str]]:
         granted, view = defaultdict[str, list[str]](list), self._meta.view

@@ -263,7 +263,10 @@ async def test_adding_an_operator_again_changes_no_scope(context: Any, first: li
     assert scopes.scope_of(context.meta.view, "ann", key) == tuple(first)
 
 
-async def test_revoked_operator_comes_back_with_the_scope_and_an_admin_has_none(context: Any, control: Control) -> None:
+async def test_revoked_operator_comes_back_with_the_scope_and_an_admin_has_none(
+    context: Any, control: Control, monkeypatch
+) -> None:
+    monkeypatch.setattr(operators, "end_links_of", AsyncMock())
     await confined(context, generate_key_and_csr(), "ours")
     await operators.revoke_operator(context, "ann", by="x")
     wanted = generate_key_and_csr()

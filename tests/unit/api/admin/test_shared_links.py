@@ -1,5 +1,6 @@
 """A shared link can be ended by itself."""
 
+import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -7,19 +8,27 @@ import aiohttp
 import pytest
 from yarl import URL
 
+from dwd.api.admin import operators, tokens
+from dwd.api.admin.record_conversion import convert_records
 from dwd.api.admin.rpc import browsing
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import Busy, InvalidArgument
+from dwd.meta.core.control.commands import AddOperator
+from dwd.meta.core.control.rows import Role
+from dwd.meta.records import Records
 from dwd.objects.authentication import Credential
 from dwd.objects.credentials import ControlCredentials
+from dwd.objects.revoked_links import REVOKED_LINKS, Revocation
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.iam import serving
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import BUCKET, federation
 from tests.support.objects.bodies import ADMIN, BytesBody
 
 
@@ -64,3 +73,54 @@ async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_
             await browsing.revoke_share_link(context, "b" * 24, by="op")
         wall.advance(browsing.LINK_SECONDS_MAX + 3_601)
         await browsing.revoke_share_link(context, "b" * 24, by="op")
+
+
+@pytest.mark.slow
+async def test_link_ends_in_every_region_when_it_or_its_creator_is_revoked(tmp_path: Path) -> None:
+    async with (
+        federation(tmp_path, "eu", "us") as both,
+        serving(both.sites[0].node) as eu,
+        serving(both.sites[1].node) as us,
+        aiohttp.ClientSession() as session,
+    ):
+        context = eu.context
+        context.s3 = SimpleNamespace(region="us-east-1")
+        await eu.key("u")
+        await both.sites[0].put("k", b"x")
+
+        async def add_operator(name: str, key: bytes) -> None:
+            command = AddOperator(name=name, role=Role.ADMIN, key=key * 32, expires_unix_ms=2**50, added_by="")
+            await context.meta.control(command, deadline=soon())
+
+        async def share(by: str, seconds: int = 600) -> str:
+            options = {"version": "", "seconds": seconds, "endpoint": us.url}
+            return (await browsing.create_share_link(context, BUCKET, "k", by=by, **options)).url
+
+        async def list_working(links: dict[str, str]) -> list[str]:
+            await both.converge()
+            return [name for name, url in links.items() if (await session.get(URL(url, encoded=True))).status == 200]
+
+        await add_operator("boss", b"b")
+        await add_operator("ann", b"a")
+        token, _ = await tokens.create_token(
+            context, name="ci", role="operator", user="", scopes=(), days=1, created_by=""
+        )
+        links = {
+            "kept": await share("operator/boss"),
+            "unshared": await share("operator/boss", 601),
+            "stored": await share("operator/boss", 602),
+            "ann": await share("operator/ann", 603),
+            "token": await share(f"token/{token.token}", 604),
+        }
+        assert await list_working(links) == list(links)
+        await browsing.revoke_share_link(context, browsing.link_id_of_url(links["unshared"]), by="op")
+        assert await list_working(links) == ["kept", "stored", "ann", "token"]
+        regional = Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock)
+        await regional.put(browsing.link_id_of_url(links["stored"]), Revocation(until_unix_ms=2**50))  # as 1.5 does
+        await convert_records(context.meta, context.clock, context.keyring())
+        await operators.revoke_operator(context, "ann", by="op")
+        await tokens.revoke_token(context, token.token, by="op")
+        await add_operator("ann", b"c")
+        links["new ann"] = await share("operator/ann", 605)
+        links["unmarked"] = re.sub(r"&?x-dwd-creator=\w+", "", links["ann"])
+        assert await list_working(links) == ["kept", "new ann"]
