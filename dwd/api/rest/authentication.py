@@ -169,6 +169,7 @@ def _build_request_facts(head: RequestHead, sender: Sender, now_ms: int) -> Requ
         address=sender.address,
         tls_version=sender.proxy_tls_version or sender.tls_version,
         proxy_tls=sender.proxy_tls,
+        is_address_unverified=sender.is_unverified,
         headers={name: value for name, value in head.headers.items() if not name.startswith("x-amz-")},
         query=query,
         unix_ms=now_ms,

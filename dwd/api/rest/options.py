@@ -10,7 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
 from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
-from dwd.net.http.proxies import Sender, TrustedProxies
+from dwd.net.http.proxies import Sender, TrustedProxies, doubt_if_relayed
 
 
 @frozen
@@ -66,5 +66,7 @@ class RestOptions:
         if self.tls_proxy:
             peer = replace(peer, proxy_tls=True)
         elif peer.tls_version:
-            return peer
-        return self.proxies.resolve_client(peer, headers) if self.proxies and not self.tcp_proxies else peer
+            return doubt_if_relayed(peer, headers)
+        if self.proxies and not self.tcp_proxies:
+            return self.proxies.resolve_client(peer, headers)
+        return doubt_if_relayed(peer, headers)

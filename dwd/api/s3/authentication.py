@@ -253,6 +253,7 @@ def _build_request_facts(
         address=sender.address,
         tls_version=sender.proxy_tls_version or sender.tls_version,
         proxy_tls=sender.proxy_tls,
+        is_address_unverified=sender.is_unverified,
         headers=head.headers,
         query=head.query,
         unix_ms=now_ms,

@@ -60,6 +60,7 @@ from dwd.net.http.drain import drain
 from dwd.net.http.http import HttpLimits, HttpServer, can_keep_alive, join_headers, sender_of
 from dwd.net.http.limiter import ConnectionLimiter, grouped
 from dwd.net.http.listener import Listener
+from dwd.net.http.proxies import doubt_if_relayed
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.authentication import Credentials
@@ -198,7 +199,7 @@ class S3Server:
     async def _serve_request(self, request: web.BaseRequest) -> web.StreamResponse:
         started = self._clock.monotonic()
         headers, sender, proxies = join_headers(request), sender_of(request), self._options.proxies
-        client = sender if proxies is None else proxies.resolve_client(sender, headers)
+        client = doubt_if_relayed(sender, headers) if proxies is None else proxies.resolve_client(sender, headers)
         record = AccessRecord(request_id=self._generate_id(), method=request.method, sender=client)
         body = SocketBody(
             request,

@@ -20,6 +20,7 @@ import errno
 import socket
 import ssl
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -302,7 +303,8 @@ class Listener:
         """Consumes any PROXY header, and returns the client that a trusted header names. Raises OSError."""
         if has_header:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
-                return await read_proxy_header(accepted)
+                client = await read_proxy_header(accepted)
+            return client and replace(client, is_from_proxy_header=True)
         if self._health_checkers is not None and self._health_checkers.trusts(get_peer_host(accepted.getpeername())):
             await _skip_proxy_header(accepted)
         return None

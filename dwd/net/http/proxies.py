@@ -13,7 +13,7 @@ import re
 import socket
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import field, replace
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address
 
@@ -51,6 +51,15 @@ class Sender:
     """Whether a trusted proxy reports that the client connected to it over TLS."""
     proxy_tls_version: str = ""
     """The TLS version between the client and a trusted proxy, if the PROXY header states it."""
+    is_from_proxy_header: bool = field(default=False, compare=False)
+    is_unverified: bool = False
+    """Whether the address seems to be that of a proxy that is not trusted, so that the client's is unknown."""
+
+
+def doubt_if_relayed(peer: Sender, headers: Mapping[str, str]) -> Sender:
+    """Returns the client of a request whose forwarding headers are not believed."""
+    is_relayed = "x-forwarded-for" in headers or "forwarded" in headers or "x-real-ip" in headers
+    return replace(peer, is_unverified=True) if is_relayed and not peer.is_from_proxy_header else peer
 
 
 class TrustedProxies:
@@ -62,7 +71,7 @@ class TrustedProxies:
 
     def resolve_client(self, peer: Sender, headers: Mapping[str, str]) -> Sender:
         if not self.trusts(peer.address):
-            return peer
+            return doubt_if_relayed(peer, headers)
         address, forwarded = peer.address, headers.get("x-forwarded-for")
         for entry in reversed(forwarded.rsplit(",", HOPS_MAX)) if forwarded else ():
             if not self.trusts(address := _normalize_address(entry)):

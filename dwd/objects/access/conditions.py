@@ -20,7 +20,7 @@ from enum import Enum
 from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.objects.access.caller_names import compile_match
-from dwd.objects.access.context import Context
+from dwd.objects.access.context import UNVERIFIED_ADDRESS, Context
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
 from dwd.objects.access.texts import Match, compile_matcher
@@ -58,6 +58,7 @@ class Condition:
     values: Values = Values.ONE
     if_exists: bool = False
     negated: bool = False
+    in_deny: bool = False
     match: Match
 
     def compute_digest(self) -> str:
@@ -72,6 +73,8 @@ class Condition:
         request_values = context.values(self.key)
         if self.operator == "Null":
             return self.match("false" if request_values else "true", context)
+        if self.key == "aws:sourceip" and UNVERIFIED_ADDRESS in request_values:
+            return self.in_deny
         if not request_values:  # as in AWS, IfExists does not change what ForAnyValue gives for an absent key
             return self.values is Values.ALL or (self.values is Values.ONE and (self.if_exists or self.negated))
         match, negated = self.match, self.negated
@@ -104,6 +107,7 @@ def read_condition(name: str, key: str, given: tuple[str, ...], *, variables: bo
         values=Values(quantifier),
         if_exists=if_exists,
         negated=negated,
+        in_deny=not allows,
         match=match,
     )
 

@@ -12,6 +12,9 @@ VALUE_CHARS_MAX = 2_048
 UNVERIFIED_EMAIL = "unverified-email"
 """The session claim for an email address that the provider has not verified. Policies cannot refer to it."""
 
+UNVERIFIED_ADDRESS = "unverified"
+"""The value of aws:SourceIp behind a proxy that is not trusted. It satisfies every Deny, and no Allow."""
+
 Find = Callable[[str], tuple[str, ...]]
 """Returns the values of a lowercase condition key, or an empty tuple if the request lacks it."""
 

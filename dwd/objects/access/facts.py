@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, unquote_plus
 from dwd.base.frozen import fast_dataclass
 from dwd.base.units import DAY_MS
 from dwd.objects.access.actions import Action
-from dwd.objects.access.context import Context
+from dwd.objects.access.context import UNVERIFIED_ADDRESS, Context
 from dwd.objects.access.keys import CLAIMS, LDAP_USERNAME
 from dwd.objects.access.principals import ROLE, Principal, user_arn
 from dwd.objects.access.values import read_date
@@ -26,6 +26,8 @@ class RequestFacts:
 
     address: str = ""
     """The client's IP address, without the port."""
+    is_address_unverified: bool = False
+    """Whether the request came through a proxy that is not trusted, so that `address` is not the client's."""
     tls_version: str = ""
     """The TLS version, such as 1.3. It is empty for plain HTTP."""
     proxy_tls: bool = False
@@ -225,7 +227,9 @@ SOURCES: Mapping[str, Source] = {
     "aws:epochtime": lambda inputs, _: str(inputs.facts.unix_ms // 1_000),
     "aws:requestedregion": lambda inputs, _: inputs.facts.region,
     "aws:securetransport": lambda inputs, _: "true" if inputs.facts.tls_version or inputs.facts.proxy_tls else "false",
-    "aws:sourceip": lambda inputs, _: inputs.facts.address,
+    "aws:sourceip": lambda inputs, _: (
+        UNVERIFIED_ADDRESS if inputs.facts.is_address_unverified else inputs.facts.address
+    ),
     "s3:authtype": lambda inputs, _: inputs.facts.auth_type,
     "s3:signatureage": lambda inputs, _: _compute_signature_age_ms(inputs.facts.signed_at, inputs.facts.unix_ms),
     "s3:signatureversion": lambda inputs, _: inputs.facts.signature_version,

@@ -63,6 +63,7 @@ class LocalS3Client:
             address=self._sender.address,
             tls_version=self._sender.proxy_tls_version or self._sender.tls_version,
             proxy_tls=self._sender.proxy_tls,
+            is_address_unverified=self._sender.is_unverified,
             headers=self._headers,
             unix_ms=self._server.clock.unix_ms(),
             region=self._address.region,

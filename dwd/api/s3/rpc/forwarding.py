@@ -68,6 +68,7 @@ class Forwarding:
             tls_version=record.sender.tls_version,
             proxy_tls=record.sender.proxy_tls,
             proxy_tls_version=record.sender.proxy_tls_version,
+            address_unverified=record.sender.is_unverified,
         )
         async with self._links.stream(home, FORWARD) as stream:
             _ = await _send(stream, request)
@@ -94,6 +95,7 @@ class Forwarding:
             tls_version=request.tls_version,
             proxy_tls=request.proxy_tls,
             proxy_tls_version=request.proxy_tls_version,
+            is_unverified=request.address_unverified,
         )
         record = AccessRecord(request_id=request.request_id, method=request.method, sender=client)
         reply = await self.carry_out(target, headers, _ForwardedBody(stream), record)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import shutil
 import subprocess
@@ -82,6 +83,45 @@ async def status(url: str, source: str) -> int:
     forged = {"X-Forwarded-For": CLIENT, "X-Forwarded-Proto": "https"}
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=False, local_addr=(source, 0))) as http:
         return (await http.get(f"{url}/one/a/k", headers=forged)).status
+
+
+@pytest.mark.parametrize("listed", [[], [STRANGER]])
+async def test_request_through_an_unlisted_proxy_gains_nothing_from_any_address(tmp_path: Path, listed) -> None:
+    proxies = TrustedProxies(map(ip_network, listed)) if listed else None
+    async with iam_world(tmp_path, proxies=proxies) as world, aiohttp.ClientSession() as http:
+        await (await world.key("owner")).call("delete_public_access_block", Bucket="one")
+        for effect, operator, address in (
+            ("Allow", "IpAddress", PROXY),
+            ("Allow", "NotIpAddress", CLIENT),
+            ("Deny", "NotIpAddress", PROXY),
+            ("Deny", "IpAddress", CLIENT),
+        ):
+            condition = {operator: {"aws:SourceIp": address}}
+            document = json.loads(policy((effect, "GetObject", "one/*"), Principal="*", Condition=condition))
+            if effect == "Deny":
+                document["Statement"] += json.loads(policy(("Allow", "GetObject", "one/*"), Principal="*"))["Statement"]
+            await world.context.objects.access.set_policy(
+                OPERATOR, "one", json.dumps(document).encode(), deadline=soon()
+            )
+            relayed = ({}, {"X-Forwarded-For": CLIENT}, {"Forwarded": f"for={CLIENT}"}, {"X-Real-IP": CLIENT})
+            statuses = [(await http.get(f"{world.url}/one/a/k", headers=headers)).status for headers in relayed]
+            assert statuses == [200, 403, 403, 403], (effect, operator)
+
+
+async def test_directory_password_is_refused_over_plain_http_from_another_machine(tmp_path: Path) -> None:
+    form = {"Action": "AssumeRoleWithLDAPIdentity", "LDAPUsername": "ann", "LDAPPassword": "word"}
+    async with (
+        iam_world(tmp_path, proxies=TrustedProxies([ip_network(PROXY)])) as world,
+        aiohttp.ClientSession() as http,
+    ):
+        for host, client, scheme, answer in (
+            ("s3.corp.test", "192.0.2.1", "http", "plain HTTP"),
+            ("s3.corp.test", "192.0.2.1", "https", "No directory"),
+            ("s3.corp.test", CLIENT, "http", "No directory"),
+            ("localhost:9000", "172.17.0.1", "http", "No directory"),
+        ):
+            headers = {"Host": host, "X-Forwarded-For": client, "X-Forwarded-Proto": scheme}
+            assert answer in await (await http.post(world.url, data=form, headers=headers)).text()
 
 
 @asynccontextmanager
