@@ -12,8 +12,8 @@ import ipaddress
 from collections.abc import Mapping
 
 from dwd.api.console.options import ROOT, ConsoleOptions
-from dwd.api.rest.mounts import host_name
 from dwd.base.errors import PermissionDenied
+from dwd.net.http.sockets import host_name
 
 CSRF_HEADER = "x-csrf-token"
 COOKIES_MAX = 8

@@ -46,8 +46,3 @@ class Mount(Protocol):
     async def close(self) -> None:
         """Ends the streaming responses that would otherwise stay open."""
         ...
-
-
-def host_name(host: str) -> str:
-    """Returns the name or address in a Host header, without its port."""
-    return (host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]).lower()

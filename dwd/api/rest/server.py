@@ -22,7 +22,7 @@ from dwd.api.rest.core.operations import BLOBS, Operation
 from dwd.api.rest.core.problems import build_problem_document, encode, problem_headers
 from dwd.api.rest.core.routing import Route, Router
 from dwd.api.rest.exchange import Endpoint, Exchange, RestContext
-from dwd.api.rest.mounts import Mount, MountRequest, host_name
+from dwd.api.rest.mounts import Mount, MountRequest
 from dwd.api.rest.options import RestOptions
 from dwd.api.rest.principal import Principal
 from dwd.api.rest.user_share import UserShare
@@ -46,7 +46,7 @@ from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.net.http.proxies import Sender
-from dwd.net.http.sockets import get_peer_host, is_loopback
+from dwd.net.http.sockets import get_peer_host, host_name, is_loopback, names_loopback
 from dwd.net.keys.api_tokens import parse_bearer_token_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
@@ -307,13 +307,13 @@ class RestServer:
     def _is_local(self, sender: Sender, host: str) -> bool:
         """Whether the client is on this machine. False behind a proxy, or if Host is not loopback (DNS rebinding)."""
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
-        return not is_proxied and is_loopback(sender.address) and _names_loopback(host)
+        return not is_proxied and is_loopback(sender.address) and names_loopback(host)
 
     def _is_private(self, sender: Sender, host: str) -> bool:
         """Returns whether a secret that the client sends is safe from being read on a network."""
         if sender.tls_version or self._options.tls_proxy or is_loopback(sender.address):
             return True
-        return self._options.published_on_loopback and _names_loopback(host)
+        return self._options.published_on_loopback and names_loopback(host)
 
     def _build_mount_request(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> MountRequest:
         request, record = ticket.request, ticket.record
@@ -417,11 +417,6 @@ class RestServer:
 def _build_overload_error() -> Busy:
     telemetry.count_rejection("requests")
     return Busy("rest.busy", "this node has reached its limit of concurrent requests", hint="retry later")
-
-
-def _names_loopback(host: str) -> bool:
-    name = host_name(host)
-    return name == "localhost" or is_loopback(name)
 
 
 def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:

@@ -94,6 +94,17 @@ def _measure_input(connection: socket.socket) -> tuple[int, int]:
     return silence_ms, size
 
 
+def host_name(host: str) -> str:
+    """Returns the name or address in a Host header, without its port."""
+    return (host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0]).lower()
+
+
+def names_loopback(host: str) -> bool:
+    """Returns whether a Host header names the client's own machine."""
+    name = host_name(host)
+    return name == "localhost" or is_loopback(name)
+
+
 def is_loopback(address: str) -> bool:
     """Returns whether a caller at this address is on this machine."""
     try:

@@ -46,6 +46,7 @@ _ERRORS = {
     "ldap.no_access": S3Error("AccessDenied", 403),
     "ldap.not_configured": S3Error("InvalidAction", 400),
     "ldap.refused": S3Error("AccessDenied", 403),
+    "ldap.tls_needed": S3Error("AccessDenied", 403),
     "ldap.unavailable": S3Error("IDPCommunicationError", 400),
     "s3.expired_token": S3Error("ExpiredToken", 403),
     "s3.invalid_access_key": S3Error("InvalidClientTokenId", 403),

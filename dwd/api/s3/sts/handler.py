@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.sts import documents
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.base.units import KIB
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
+from dwd.net.http.sockets import is_loopback, names_loopback
 from dwd.net.middleware.request import Effect
 from dwd.objects.iam.sessions import Issued
 
@@ -54,6 +55,7 @@ async def handle_sts(exchange: Exchange) -> Reply:
 
 
 async def _sign_in_with_password(exchange: Exchange, issuer: SessionIssuer, parameters: Mapping[str, str]) -> Issued:
+    _require_private_connection(exchange)
     if issuer.directory is None:
         raise InvalidArgument("ldap.not_configured", "No directory is configured.")
     request, name = exchange.request, parameters.get("LDAPUsername", "")
@@ -63,6 +65,18 @@ async def _sign_in_with_password(exchange: Exchange, issuer: SessionIssuer, para
     request.who, request.credential = f"user/{person.user}", issued.access_key
     await exchange.middleware.admit(request)
     return issued
+
+
+def _require_private_connection(exchange: Exchange) -> None:
+    """Raises PermissionDenied if the request has crossed a network in plain text.
+
+    A client that addresses its own machine has not, although a container engine gives it another address.
+    """
+    facts, host = exchange.caller.facts, exchange.head.headers.get("host", "")
+    if not (facts.tls_version or facts.proxy_tls or is_loopback(facts.address) or names_loopback(host)):
+        raise PermissionDenied(
+            "ldap.tls_needed", "The password was sent over plain HTTP and may have been intercepted. Use HTTPS."
+        )
 
 
 def _build_reply(action: str, result: str, request_id: str) -> Reply:
