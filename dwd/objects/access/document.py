@@ -20,7 +20,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_actions import KNOWN_TO_MINIO, expand_actions
 from dwd.base.formats.minio_policies import translate_for_evaluation
 from dwd.base.validation.fields import register_field
-from dwd.base.work import Work, run_to_completion
+from dwd.base.work import Work, collect, run_to_completion
 from dwd.objects.access.actions import Action, is_other_service_action, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
@@ -45,6 +45,8 @@ _LISTENING = frozenset({Action.LISTEN_BUCKET_NOTIFICATION})
 _OPEN = re.compile(r"[*$]")
 """Matches the first star or variable, which ends a pattern's fixed prefix."""
 _VARIABLE = re.compile(r"\$\{\s*+((?:aws|s3|jwt|ldap):[^{},]*+)([,}])", re.IGNORECASE)
+_MAY_BE_UNKNOWN = re.compile(rb"\$|resourcetag|\\u", re.IGNORECASE)
+_WHOLE_VARIABLE = re.compile(r"\$\{[^{}]*+\}")
 _FIELDS = ("Version", "Id", "Statement")
 _STATEMENT_FIELDS = (
     "Sid",
@@ -84,7 +86,20 @@ def read_policy(data: bytes, bucket: str | None, *, as_minio: bool = False) -> W
 
     If `bucket` is None, the document is an identity policy, which names no principal and may name any bucket. With
     `as_minio`, it gets the meaning that it has in MinIO. Raises InvalidArgument access.malformed_policy.
+
+    Earlier releases stored parts that cannot be evaluated. Those never lift a Deny, and never widen an Allow.
     """
+    policy = yield from _read_as_written(data, bucket, as_minio=as_minio)
+    if as_minio or not _MAY_BE_UNKNOWN.search(data):
+        return policy
+    variables = read_statements(data)[0] == "2012-10-17"
+    statements = yield from collect(
+        (_fail_closed(statement, variables=variables) for statement in policy.statements), 1
+    )
+    return Policy(tuple(statements))
+
+
+def _read_as_written(data: bytes, bucket: str | None, *, as_minio: bool) -> Work[Policy]:
     try:
         return (yield from _read_policy(data, bucket, as_minio=as_minio))
     except InvalidArgument as error:
@@ -98,7 +113,7 @@ def read_new_policy(data: bytes, bucket: str | None, *, as_minio: bool = False) 
 
     Earlier releases accepted those, so stored policies may have them.
     """
-    policy = yield from read_policy(data, bucket, as_minio=as_minio)
+    policy = yield from _read_as_written(data, bucket, as_minio=as_minio)
     if as_minio:  # no earlier release has stored one, so every read makes all checks
         return policy
     version, entries = read_statements(data)
@@ -133,9 +148,48 @@ def _refuse_unknown_values(statement: Statement, *, variables: bool) -> None:
                 hint = "use another variable, or give it a default"
                 raise policy_error(PolicyRule.VARIABLE, f"The variable {key[:128]} never has a value", hint=hint)
     for test in statement.conditions:
-        if test.key.startswith("aws:resourcetag/") and test.is_satisfied(Context(lambda _: ())) == statement.allows:
+        if _restricts_by_resource_tag(test, statement):
             hint = "name the buckets in Resource, or use s3:ExistingObjectTag"
             raise policy_error(PolicyRule.CONDITION, "aws:ResourceTag cannot restrict access", hint=hint)
+
+
+def _restricts_by_resource_tag(test: Condition, statement: Statement) -> bool:
+    return test.key.startswith("aws:resourcetag/") and test.is_satisfied(Context(lambda _: ())) == statement.allows
+
+
+def _fail_closed(statement: Statement, *, variables: bool) -> Statement:
+    """Returns the statement as it applies if everything that `_refuse_unknown_values` refuses is against the caller."""
+
+    def is_unknown(text: str) -> bool:
+        return any(
+            not variables or (ending == "}" and list_absent_keys([key.strip().lower()]))
+            for key, ending in _VARIABLE.findall(text)
+        )
+
+    known = tuple(
+        test
+        for test in statement.conditions
+        if not _restricts_by_resource_tag(test, statement)
+        and not (test.negated == statement.allows and any(map(is_unknown, test.given)))
+    )
+    has_unknown_resource = statement.other_resources == statement.allows and any(
+        map(is_unknown, statement.resource_patterns)
+    )
+    if has_unknown_resource:
+        patterns = tuple(
+            _WHOLE_VARIABLE.sub(lambda match: "*" if is_unknown(match[0]) else match[0], text)
+            for text in statement.resource_patterns
+        )
+        spellings = add_role_ids(patterns) if variables else patterns
+        statement = replace(
+            statement,
+            resource_patterns=patterns,
+            resources=compile_matcher(spellings, variables=variables),
+            open_resources=_compile_on_use([text for text in spellings if text.endswith("*")], variables=variables),
+        )
+    if len(known) == len(statement.conditions):
+        return statement
+    return replace(statement, actions=frozenset()) if statement.allows else replace(statement, conditions=known)
 
 
 def read_statements(data: bytes) -> tuple[str, list[object]]:

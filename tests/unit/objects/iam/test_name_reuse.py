@@ -12,9 +12,12 @@ from dwd.api.admin.kinds.iam import PolicyEntry
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.work import run_to_completion
 from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.objects.access.actions import Action
+from dwd.objects.access.context import Context
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.document import read_new_policy, read_policy
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
+from dwd.objects.access.principals import Principal
 from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, policy
 from tests.support.fakes.meta_nodes import soon
 
@@ -83,6 +86,25 @@ def test_rule_without_effect_is_refused_but_still_opens_if_stored(document: str)
     assert run_to_completion(read_policy(document.encode(), "one")).statements
     with pytest.raises(InvalidArgument):
         run_to_completion(read_new_policy(document.encode(), "one"))
+
+
+@pytest.mark.parametrize(
+    ("document", "denied", "allowed"),
+    [
+        (policy(("Deny", "GetObject", "one/a/${aws:username}/*"), Principal="*").replace("2012", "2008"), True, False),
+        (policy(("Deny", "GetObject", "one/a/${aws:SourceIdentity}/*"), Principal="*"), True, False),
+        (policy(("Deny", "GetObject", "one/b/${aws:SourceIdentity}/*"), Principal="*"), False, False),
+        (policy(NO_READ, **build_condition("StringEquals", "ResourceTag/secret", "yes")), True, False),
+        (policy(NO_READ, **build_condition("StringEquals", "username", "${aws:SourceIdentity}")), True, False),
+        (policy(NO_READ, **build_condition("StringEquals", "SourceVpc", "vpc-1")), False, False),
+        (policy(READ, **build_condition("StringNotEquals", "ResourceTag/secret", "yes")), False, False),
+        (policy(READ, **build_condition("StringNotEquals", "SourceVpc", "vpc-1")), False, True),
+    ],
+)
+def test_stored_rule_that_cannot_be_evaluated_fails_closed(document: str, denied: bool, allowed: bool) -> None:
+    stored = run_to_completion(read_policy(document.encode(), "one"))
+    request = (Action.GET_OBJECT, Principal(user="ann", admin=False), "one/a/ann/k", Context(lambda _: ()))
+    assert (bool(stored.find_deny(*request)), bool(stored.find_allow(*request))) == (denied, allowed)
 
 
 def test_cluster_file_refuses_policy_text_with_a_repeated_key() -> None:
