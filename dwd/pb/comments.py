@@ -2085,7 +2085,7 @@ COMMENTS = {
     'dwd.admin.v1.UnlockRepositoryReply.removed': 'The number of lock files that were deleted.',
     'dwd.admin.v1.UnsettledBucket': 'A bucket whose state in this region differs from its state in the federation.',
     'dwd.admin.v1.UnsettledBucket.made_in': 'The region that created the bucket.',
-    'dwd.admin.v1.UnshareObjectReply.other_regions': 'The regions that continue to serve the link until it is also revoked there.',
+    'dwd.admin.v1.UnshareObjectReply.other_regions': 'The regions that reject the link once the revocation has replicated to them.',
     'dwd.admin.v1.UnusedDirectory': 'A configured directory that is not in use as a device, such as a cloned disk or one of another cluster.',
     'dwd.admin.v1.UpdateIncidentRequest': 'Changes to an incident. Empty fields keep their values.',
     'dwd.admin.v1.UpdateIncidentRequest.alerts': 'Alerts to add to the incident.',

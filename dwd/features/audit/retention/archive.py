@@ -18,6 +18,7 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.frozen import frozen
+from dwd.base.replication import REPLICATION, encode_replication
 from dwd.base.units import years_to_seconds
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.features.audit.recording.ports import AuditReader
@@ -122,6 +123,7 @@ class Archive:
             record = await self._replace_state(record, replace(new, relock_after="" if old.bucket else None))
         if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
             await self._create_bucket(bucket)
+        await self._restrict_regions(bucket)
         return record
 
     async def record_archived(self, before: ArchiveState, last: int) -> int:
@@ -245,6 +247,25 @@ class Archive:
             )
         await objects.set_versioning(TRANSFER, bucket, Versioning.ENABLED, deadline=self._deadline())
         await objects.set_document(TRANSFER, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
+
+    async def _restrict_regions(self, archive: str) -> None:
+        """Takes from the archive every other region that some bucket excludes, because records name its objects."""
+        view = self._meta.view
+        if (federation := view.federation()) is None:
+            return
+        before = view.replication(archive)
+        stored = [region for region in federation.charter.members() if before.is_stored_in(region)]
+        allowed, is_limited = stored, False
+        for bucket in view.buckets_with_document(REPLICATION):
+            if not is_audit_archive(view, bucket):
+                settings = view.replication(bucket)
+                is_limited |= bool(settings.regions)
+                allowed = [region for region in allowed if settings.is_full_replica(region)]
+        names = {federation.own.name, *(region.name for region in allowed)}
+        if any(region.name not in names for region in stored) or (is_limited and not before.regions):
+            after = replace(before, regions=tuple(sorted(names)), rules=())
+            document = encode_replication(after.plan_seeding(before, federation, self._clock.unix_ms()))
+            await self._objects.set_document(TRANSFER, archive, REPLICATION, document, deadline=self._deadline())
 
     async def _has_valid_tag(self, key: str) -> bool:
         tagged, _, suffix = key.rpartition(".")

@@ -310,7 +310,7 @@ class UnshareObjectReply(_message.Message):
     OTHER_REGIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def other_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The regions that continue to serve the link until it is also revoked there."""
+        """The regions that reject the link once the revocation has replicated to them."""
 
     def __init__(
         self,

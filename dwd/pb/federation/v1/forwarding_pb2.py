@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/federation/v1/forwarding.proto\x12\x11\x64wd.federation.v1\"\xe5\x01\n\x10\x46orwardedRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\x0c\x12\x33\n\x07headers\x18\x03 \x03(\x0b\x32\".dwd.federation.v1.ForwardedHeader\x12\x12\n\nrequest_id\x18\x04 \x01(\t\x12\x16\n\x0e\x63lient_address\x18\x05 \x01(\t\x12\x13\n\x0btls_version\x18\x06 \x01(\t\x12\r\n\x05piece\x18\x07 \x01(\x0c\x12\x11\n\tproxy_tls\x18\x08 \x01(\x08\x12\x19\n\x11proxy_tls_version\x18\t \x01(\t\"\x84\x01\n\x0e\x46orwardedReply\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x33\n\x07headers\x18\x02 \x03(\x0b\x32\".dwd.federation.v1.ForwardedHeader\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x10\n\x08s3_error\x18\x05 \x01(\t\".\n\x0f\x46orwardedHeader\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/federation/v1/forwarding.proto\x12\x11\x64wd.federation.v1\"\x81\x02\n\x10\x46orwardedRequest\x12\x0e\n\x06method\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\x0c\x12\x33\n\x07headers\x18\x03 \x03(\x0b\x32\".dwd.federation.v1.ForwardedHeader\x12\x12\n\nrequest_id\x18\x04 \x01(\t\x12\x16\n\x0e\x63lient_address\x18\x05 \x01(\t\x12\x13\n\x0btls_version\x18\x06 \x01(\t\x12\r\n\x05piece\x18\x07 \x01(\x0c\x12\x11\n\tproxy_tls\x18\x08 \x01(\x08\x12\x19\n\x11proxy_tls_version\x18\t \x01(\t\x12\x1a\n\x12\x61\x64\x64ress_unverified\x18\n \x01(\x08\"\x84\x01\n\x0e\x46orwardedReply\x12\x0e\n\x06status\x18\x01 \x01(\r\x12\x33\n\x07headers\x18\x02 \x03(\x0b\x32\".dwd.federation.v1.ForwardedHeader\x12\x0c\n\x04\x62ody\x18\x03 \x01(\x0c\x12\r\n\x05\x65rror\x18\x04 \x01(\t\x12\x10\n\x08s3_error\x18\x05 \x01(\t\".\n\x0f\x46orwardedHeader\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\r\n\x05value\x18\x02 \x01(\x0c\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,9 +32,9 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.federation.v1.forwardin
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_FORWARDEDREQUEST']._serialized_start=58
-  _globals['_FORWARDEDREQUEST']._serialized_end=287
-  _globals['_FORWARDEDREPLY']._serialized_start=290
-  _globals['_FORWARDEDREPLY']._serialized_end=422
-  _globals['_FORWARDEDHEADER']._serialized_start=424
-  _globals['_FORWARDEDHEADER']._serialized_end=470
+  _globals['_FORWARDEDREQUEST']._serialized_end=315
+  _globals['_FORWARDEDREPLY']._serialized_start=318
+  _globals['_FORWARDEDREPLY']._serialized_end=450
+  _globals['_FORWARDEDHEADER']._serialized_start=452
+  _globals['_FORWARDEDHEADER']._serialized_end=498
 # @@protoc_insertion_point(module_scope)

@@ -33,6 +33,7 @@ class ForwardedRequest(_message.Message):
     PIECE_FIELD_NUMBER: _builtins.int
     PROXY_TLS_FIELD_NUMBER: _builtins.int
     PROXY_TLS_VERSION_FIELD_NUMBER: _builtins.int
+    ADDRESS_UNVERIFIED_FIELD_NUMBER: _builtins.int
     method: _builtins.str
     target: _builtins.bytes
     request_id: _builtins.str
@@ -41,6 +42,7 @@ class ForwardedRequest(_message.Message):
     piece: _builtins.bytes
     proxy_tls: _builtins.bool
     proxy_tls_version: _builtins.str
+    address_unverified: _builtins.bool
     @_builtins.property
     def headers(self) -> _containers.RepeatedCompositeFieldContainer[Global___ForwardedHeader]: ...
     def __init__(
@@ -55,10 +57,11 @@ class ForwardedRequest(_message.Message):
         piece: _builtins.bytes = ...,
         proxy_tls: _builtins.bool = ...,
         proxy_tls_version: _builtins.str = ...,
+        address_unverified: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["client_address", b"client_address", "headers", b"headers", "method", b"method", "piece", b"piece", "proxy_tls", b"proxy_tls", "proxy_tls_version", b"proxy_tls_version", "request_id", b"request_id", "target", b"target", "tls_version", b"tls_version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address_unverified", b"address_unverified", "client_address", b"client_address", "headers", b"headers", "method", b"method", "piece", b"piece", "proxy_tls", b"proxy_tls", "proxy_tls_version", b"proxy_tls_version", "request_id", b"request_id", "target", b"target", "tls_version", b"tls_version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
