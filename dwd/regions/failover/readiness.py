@@ -213,7 +213,9 @@ class ReadinessMonitor:
 
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
         """Returns the findings as lines for a failover plan. With `is_lost`, the source region is not contacted."""
-        matrix, directions = await self._read_matrix(), [Direction(source, target)]
+        matrix = await self._read_matrix()
+        find_region = matrix.federation.charter.region_by_number  # the config may have changed since the caller read it
+        directions = [Direction(find_region(source.number), find_region(target.number))]
         fetching = partial(self._fetch_inventories, matrix, HURRIED_ASK_SECONDS, lost=source.name if is_lost else "")
         responses = await self._fetch_with_trials(
             matrix, fetching, {source.name}, HURRIED_ASK_SECONDS, RECENT_TRIALS_MS
