@@ -111,6 +111,11 @@ class Replication:
     """The regions that were full replicas before a settings change. They may have objects that `added` regions lack."""
     moved_unix_ms: int = 0
     """When the bucket's regions or rules were last set."""
+    kept: tuple[str, ...] = ()
+    """The regions that an S3 request removed from the bucket. They keep their copies until an operator drops them.
+
+    Each is stored as a disabled rule for a region that is not in `regions`, which release 1.5 can read.
+    """
 
     def is_stored_in(self, region: Region) -> bool:
         """Returns whether the region is to hold some or all of the bucket's objects."""
@@ -203,7 +208,11 @@ def parse_consistency(text: str) -> Consistency:
 
 def encode_replication(replication: Replication) -> bytes:
     """Encodes the settings for storage. Returns b"" for the defaults."""
-    return b"" if replication == Replication() else json.dumps(asdict(replication), sort_keys=True).encode()
+    outside = [name for name in replication.kept if replication.regions and name not in replication.regions]
+    rules = (*replication.rules, *(Rule(region=name, enabled=False) for name in outside))
+    stored = replace(replication, rules=rules, kept=())
+    fields = {name: value for name, value in asdict(stored).items() if name != "kept"}
+    return b"" if stored == Replication() else json.dumps(fields, sort_keys=True).encode()
 
 
 @lru_cache(maxsize=_DECODED_MAX)
@@ -213,7 +222,10 @@ def decode_replication(document: bytes) -> Replication:
         return Replication()
     try:
         fields = json.loads(document)
-        fields["rules"] = tuple(Rule(**{**rule, "tags": tuple(map(tuple, rule["tags"]))}) for rule in fields["rules"])
+        rules = [Rule(**{**rule, "tags": tuple(map(tuple, rule["tags"]))}) for rule in fields["rules"]]
+        outside = [rule for rule in rules if fields["regions"] and rule.region not in fields["regions"]]
+        fields["rules"] = tuple(rule for rule in rules if rule not in outside)
+        fields["kept"] = tuple(rule.region for rule in outside)
         fields["added"], fields["sources"] = tuple(map(tuple, fields["added"])), tuple(fields["sources"])
         converters = {"regions": tuple, "consistency": Consistency, "strategy": Strategy, "rpo_guard": RpoGuard}
         return Replication(**{**fields, **{name: convert(fields[name]) for name, convert in converters.items()}})

@@ -172,9 +172,12 @@ class Objects(Uploads, Protocol):
         """Returns the bucket's cross-region replication rules, if it has any."""
         ...
 
-    async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
+    async def set_destinations(
+        self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, keep_copies: bool = True, deadline: float
+    ) -> None:
         """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
+        With `keep_copies`, as in AWS, a region that is no longer a destination keeps the copies that it has.
         If the bucket has no region restriction, empty `rules` leave it stored in all regions.
         Raises InvalidArgument geo.no_federation or geo.invalid_region.
         """

@@ -44,7 +44,7 @@ async def get_destinations(context: Context, caller: Caller, bucket: str, *, dea
 
 
 async def set_destinations(
-    context: Context, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float
+    context: Context, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, keep_copies: bool = True, deadline: float
 ) -> None:
     """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
@@ -69,7 +69,9 @@ async def set_destinations(
         if name != federation.own.name
     )
     names = validate_data_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
-    after = replace(before, regions=names, rules=rules).plan_seeding(before, federation, context.clock.unix_ms())
+    kept = {*before.kept, *(region.name for region in before.peers(federation) if keep_copies)} - set(names)
+    after = replace(before, regions=names, rules=rules, kept=tuple(sorted(kept)))
+    after = after.plan_seeding(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
     await require_catch_up_sources(context, federation, before, after)
     await record_removals(context, federation, bucket, before, after)

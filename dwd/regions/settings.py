@@ -52,7 +52,8 @@ LEAVE_GRACE = Setting(
     default=DAY_SECONDS,
     affects=(
         "How long this region keeps its copies of a bucket after it was removed from that bucket. Adding it back "
-        "meanwhile keeps them. Locked versions stay until their locks end."
+        "meanwhile keeps them. Locked versions stay until their locks end. A region that an S3 request removed "
+        "keeps them until `dwctl geo drop-copies`."
     ),
 )
 

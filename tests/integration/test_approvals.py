@@ -166,7 +166,7 @@ def check_entrances(eu: Admin, us: Admin, token: str, folder: Path) -> None:
     assert console.post(page, action="start", plan=plan).json["code"] == "approval.required"
     status, problem = eu.post(token, "jobs", kind="bucket.empty", arguments={"bucket": "shop"})
     assert (status, problem["code"]) == (409, "approval.required")
-    with pytest.raises(ClientError, match=r"AccessDenied.*drop copies of bucket shop in us must wait"):
+    with pytest.raises(ClientError, match=r"AccessDenied.*stop replicating bucket shop to us must wait"):
         eu.world.s3["eu"].delete_bucket_replication(Bucket="shop")
     for verb, arguments in (("bucket.empty", {}), ("BucketRegions/SetBucketRegions", {"regions": ["eu"]})):
         steps = [{"do": verb, "with": {"bucket": "shop", **arguments}}]

@@ -49,6 +49,6 @@ def test_copies_stay_for_the_grace_period_or_their_lock_and_revive_no_deleted_bu
     eu.delete_bucket(Bucket="deleted")
     until("us has deleted the bucket", lambda: "deleted" not in count_copies())
     assert count_copies()["locked"] == 2
-    world.dwctl("us", "settings", "set", "regions.leave_grace", "0s").good()
+    world.dwctl("us", "geo", "drop-copies", "locked", "--yes").good()
     until("the job is done", lambda: "keeps 1 locked version" in world.dwctl("us", "job", "list", "--all").out)
     assert count_copies()["locked"] == 1

@@ -171,7 +171,10 @@ def _assess_replication(context: FeatureContext, bucket: str, before: Replicatio
     if not losers:
         return None
     filters = (f"{each.name} keeps {after.encode_filters(each)}" for each in losers if after.is_stored_in(each))
-    return Threat(f"drop copies of bucket {bucket} in {', '.join(each.name for each in losers)}", "; ".join(filters))
+    names = ", ".join(each.name for each in losers)
+    if all(each.name in after.kept for each in losers):
+        return Threat(f"stop replicating bucket {bucket} to {names}", "")
+    return Threat(f"drop copies of bucket {bucket} in {names}", "; ".join(filters))
 
 
 async def _assess_settings(context: FeatureContext, proposal: Proposal) -> Threat | None:

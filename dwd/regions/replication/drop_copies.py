@@ -10,6 +10,7 @@ Invariants:
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -82,7 +83,7 @@ class DropCopiesKind:
         for holder in () if await self.is_bucket_gone(bucket) else holders:
             await self._fetch_version_states(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
-        fate = "keep them for regions.leave_grace" if keeps else "drop the unlocked ones from this region"
+        fate = "keep them for now" if keeps else "drop the unlocked ones from this region"
         line = f"compare each copy of bucket {bucket} with {names}, then {fate}"
         return JobPlan(
             steps=(COMPARE,) if keeps else STEPS,
@@ -131,10 +132,13 @@ class DropCopiesKind:
             record = await self._left.find(bucket)
             if DROP not in job.plan.steps:
                 left = record.value if record else LeftCopies(since_unix_ms=self._clock.unix_ms())
-                due = format_instant(left.compute_due_unix_ms(self._meta.view))
-                job.conclude(
-                    f"this region keeps its copies of bucket {bucket} until {due}; another job then drops them"
+                due = left.compute_due_unix_ms(self._meta.view, bucket)
+                until = (
+                    f"you run `dwctl geo drop-copies {bucket}` here"
+                    if math.isinf(due)
+                    else f"{format_instant(int(due))}; another job then drops them"
                 )
+                job.conclude(f"this region keeps its copies of bucket {bucket} until {until}")
                 return
             if record and record.value.locked_unix_ms:
                 await self._left.put(
@@ -317,7 +321,7 @@ class LeftBuckets:
 
     async def _start_job_if_due(self, bucket: str, moved_unix_ms: int, left: LeftCopies | None) -> bool:
         """Starts the grace period or the job. Returns False while the copies wait. A deleted bucket has no grace."""
-        if left and self._clock.unix_ms() < left.compute_due_unix_ms(self._meta.view):
+        if left and self._clock.unix_ms() < left.compute_due_unix_ms(self._meta.view, bucket):
             is_cut_short = not left.outlives_bucket and await self._kind.is_bucket_gone(bucket)
             if not is_cut_short:
                 if not left.locked_unix_ms and left.compared_move_unix_ms != moved_unix_ms:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 from dataclasses import replace
 
@@ -43,10 +44,13 @@ class LeftCopies:
     compared_move_unix_ms: int = 0
     """The change of the bucket's regions for which the job that only compares was started."""
 
-    def compute_due_unix_ms(self, view: ControlView) -> int:
-        """Returns when the next job is to drop the copies."""
+    def compute_due_unix_ms(self, view: ControlView, bucket: str) -> float:
+        """Returns when the next job is to drop the copies. That is never, if they wait for an operator."""
         if self.locked_unix_ms:
             return self.locked_unix_ms + max(LOCKED_AGAIN_MS, self.kept * LOCKED_AGAIN_MS_PER_COPY)
+        federation, settings = view.federation(), try_get_replication(view, bucket)
+        if federation is not None and settings is not None and federation.own.name in settings.kept:
+            return math.inf
         return self.since_unix_ms + 1_000 * LEAVE_GRACE.effective_value(view.topology())
 
 
@@ -68,7 +72,7 @@ async def is_drop_pending(meta: MetaClient, clock: Clock, bucket: str) -> bool:
         return False
     record = await left_copies(meta, clock).find(bucket)
     left = record.value if record else LeftCopies(since_unix_ms=settings.moved_unix_ms)
-    if left.outlives_bucket or left.compute_due_unix_ms(meta.view) <= clock.unix_ms():
+    if left.outlives_bucket or left.compute_due_unix_ms(meta.view, bucket) <= clock.unix_ms():
         return False
     return not await read_backlogs(meta, bucket=bucket, deadline=clock.monotonic() + CALL_SECONDS)
 

@@ -33,7 +33,7 @@ async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bu
             await objects.set_bucket_at_rest(OPERATOR, bucket, options=options, deadline=deadline)
         case "replication":
             rules = (Rule(**dict(rule, tags=tuple(sorted(rule.tags.items())))) for rule in entry.replication.rules)
-            await objects.set_destinations(OPERATOR, bucket, tuple(rules), deadline=deadline)
+            await objects.set_destinations(OPERATOR, bucket, tuple(rules), keep_copies=False, deadline=deadline)
         case "notifications":
             await objects.set_document(OPERATOR, bucket, NOTIFICATION, encode_notifications(entry), deadline=deadline)
         case "lifecycle" | "logging" | "website":

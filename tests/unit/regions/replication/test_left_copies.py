@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -194,6 +195,30 @@ async def test_each_removal_starts_one_prompt_job_that_keeps_the_copies(world):
         assert (job.done, job.proposed) == (2, [])
         assert "keeps its copies" in job.result
         await move(world, "eu", "us")
+
+
+async def test_deleting_the_replication_configuration_keeps_the_copies_until_they_are_dropped(world, monkeypatch):
+    (eu, us), jobs = world.sites, AsyncMock()
+    monkeypatch.setattr(left_copies, "LEAVE_GRACE", replace(left_copies.LEAVE_GRACE, default=0))
+    await eu.put("k", b"1")
+    await move(world, "eu", "us")
+    await world.converge()
+    await eu.objects.set_destinations(USER, BUCKET, (), deadline=soon())
+    await configure(eu, regions=("eu",), read_through=True)
+    await world.converge()
+    assert await replication.get_destinations(eu.parts.objects, USER, BUCKET, deadline=soon()) == ()
+    worker = LeftBuckets(meta=us.meta, kind=us.parts.leaving, jobs=jobs, clock=CLOCK)
+    for _ in range(4):
+        await worker.work()
+    assert [call.args[1] for call in jobs.start.call_args_list] == [{"bucket": BUCKET, "keep": "yes"}]
+    assert (
+        "until you run `dwctl geo drop-copies"
+        in (await carry_out(us.parts.leaving, jobs.start.call_args.args[1])).result
+    )
+    await drop(us)
+    assert us.rows(SIZES) == []
+    await move(world, "eu", "us")
+    assert us.meta.view.replication(BUCKET).kept == ()
 
 
 async def test_locks_that_change_after_the_removal_apply(world):
