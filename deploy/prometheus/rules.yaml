@@ -749,6 +749,16 @@ groups:
       description: It fails to read or write, or lacks buckets, a majority, configuration, space or protection. After a failover, clients may miss objects or events, and backups or alerts may stop.
       command: dwctl failover readiness --to {{ $labels.region }}
       runbook: docs/how-to/failover.md#fail-over-a-region
+  - alert: ConditionalWriteLost
+    expr: sum by (cluster) (dwd_conflicts_conditional) > 0
+    keep_firing_for: 5m
+    labels:
+      severity: critical
+    annotations:
+      summary: A conditional write was acknowledged, and then lost a conflict
+      description: Another region wrote the key at the same time, without a condition or across an unplanned failover. A table may lack a commit, or two clients may have held one lock. The hidden version is kept.
+      command: dwctl geo conflict list
+      runbook: docs/how-to/failover.md#fail-over-a-region
   - alert: ConflictsWaiting
     expr: sum by (cluster) (dwd_conflicts_open) > 0
     for: 1h

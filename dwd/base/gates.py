@@ -19,6 +19,7 @@ def _gate(version: int, description: str) -> int:
 
 
 # Series 2.0
+RESERVATIONS = _gate(23, "One region decides each conditional write.")
 
 # Series 1.5
 VOTE_HANDOVER = _gate(22, "The voter of two nodes hands over its vote. Only its own release needs this version.")

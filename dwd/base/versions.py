@@ -32,6 +32,8 @@ LATEST = 2
 """Selects the latest version, even if it is a delete marker."""
 DISPLACED = 1 << 62
 """The lowest version ID of conflict records, which are writes that lost a conflict with another region's write."""
+RESERVED, REVOKED = DISPLACED + 1, DISPLACED + 2
+"""The IDs of the tombstones that record which region may write a key conditionally. They are not conflict records."""
 DRAFTED = DISPLACED | 1 << 61
 """The lowest version ID of drafts, which are writes to a strongly consistent bucket that await the regions' vote."""
 

@@ -33,7 +33,10 @@ from dwd.objects.old_disks import require_caught_up
 from dwd.objects.regions_port import STARTING
 from dwd.regions.accounts.receiver import AccountReceiver
 from dwd.regions.accounts.sender import AccountSender
-from dwd.regions.conflicts.worker import OPEN, Resolver
+from dwd.regions.conditional.decider import Decider
+from dwd.regions.conditional.handover import Handover
+from dwd.regions.conditional.writer import ConditionalWriter
+from dwd.regions.conflicts.worker import CONDITIONAL, OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.catch_up import CatchUp
 from dwd.regions.failover.context import FailoverContext
@@ -201,6 +204,9 @@ class NodeRegions:
         self._loss_counter = LossCounter(meta=meta, links=links, clock=clock)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
+        decider = Decider(objects, Handover(self.context.failover.gate.fetch_status, clock))
+        decider.serve(current)
+        objects.regions.conditional_writes = ConditionalWriter(objects, current, decider)
 
     @classmethod
     @asynccontextmanager
@@ -230,6 +236,7 @@ class NodeRegions:
                 workers=workers,
             )
             stack.callback(OPEN.watch(lambda: regions._resolver.open_records))
+            stack.callback(CONDITIONAL.watch(lambda: regions._resolver.conditional_records))
             regions.context.failover.prober.is_outdated = versioned.is_outdated
             regions.forwarding = Forwarding(links, view.federation)
             sender, call = regions.context.sender, partial(call_delegate, network.channels)

@@ -27,6 +27,7 @@ from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import with_checksum
+from dwd.objects.conditional import propose_write, shard_precondition
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import require_same_rules, validate_copy
 from dwd.objects.context import Context, lock_for, propose
@@ -37,7 +38,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.multipart import prepare_part_upload, put_part
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.ports import ObjectReader
-from dwd.objects.put import put, shard_precondition
+from dwd.objects.put import put
 from dwd.objects.read import Reader, open_object
 from dwd.objects.regions_port import BORROWED
 from dwd.objects.values import (
@@ -313,9 +314,11 @@ async def _share(
     sealing = reader.unsealer.build_copy_envelope(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
-        receipt = await propose(
+        receipt = await propose_write(
             context,
             row,
+            key,
+            precondition,
             lambda now: commands.CopyInsideShard(
                 bucket=row.name,
                 key=key,

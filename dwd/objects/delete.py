@@ -8,14 +8,15 @@ from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.objects.access.actions import Action
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
+from dwd.objects.conditional import propose_write, reserve_and_commit, shard_precondition
 from dwd.objects.consistency import begin_write, end_write, sync_strong_key
 from dwd.objects.context import Context, object_info, propose
 from dwd.objects.core.names import NULL, version_name
 from dwd.objects.idempotency import await_original_receipt, build_dedup_token
-from dwd.objects.put import shard_precondition
 from dwd.objects.values import NO_CONDITION, Caller, Deletion, Precondition, Sighting
 from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
 from dwd.objects.versions import delete_version
@@ -42,9 +43,11 @@ async def delete(
     marks = row.versioning is Versioning.ENABLED and precondition == NO_CONDITION
     majority = await begin_write(context, caller, row, key, blind=marks, deadline=deadline)
     condition = shard_precondition(precondition)
-    proposing = propose(
+    proposing = propose_write(
         context,
         row,
+        key,
+        precondition,
         lambda now: DeleteObject(
             bucket=bucket,
             key=key,
@@ -93,7 +96,6 @@ async def delete_if_matches(
     """Deletes the object or version if it matches the client's conditions, given in `sighting`.
 
     If the object or version does not exist, the deletion succeeds.
-
     Raises Conflict objects.precondition_failed, InvalidArgument objects.null_is_not_fixed, or the errors of
     `delete_version`.
     """
@@ -103,36 +105,40 @@ async def delete_if_matches(
         raise InvalidArgument("objects.null_is_not_fixed", "conditions on the null version are not supported")
     name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
     majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
-    for _ in range(TRIES):
+
+    async def delete_current(reservation: Reservation | None) -> Deletion:
         await sync_strong_key(context, access.row, key, deadline=deadline)
-        query = HeadObject(bucket=bucket, key=key, version=name)
-        row = (await context.meta.read(query, deadline=deadline)).object
+        row = (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
         if row is None:
-            await end_write(majority, query.version)
+            await end_write(majority, name)
             return Deletion(existed=False, version=version)
         if row.marker or not sighting.matches(object_info(row)):
             raise Conflict("objects.precondition_failed", "the object does not match the delete conditions")
-        if version and version != NULL:  # versions are immutable
+        if names_version:
             return await delete_version(context, caller, bucket, key, version, bypass=bypass, deadline=deadline)
-        seen = row.changed
+        receipt = await propose(
+            context,
+            access.row,
+            lambda now: DeleteSeen(
+                bucket=bucket,
+                key=key,
+                bucket_epoch=now.epoch,
+                versioning=now.versioning,
+                seen=row.changed,
+                marker_headers=add_writer(b"", identify_writer(caller)),
+                reservation=reservation,
+            ),
+            deadline=deadline,
+        )
+        await end_write(majority, receipt.version_id)
+        return Deletion(existed=True, version=version_name(receipt.version_id), marker=receipt.version_id != CURRENT)
+
+    names_version = version not in {"", NULL}  # versions are immutable, so no other writer can change the outcome
+    precondition = NO_CONDITION if names_version else Precondition(if_match=(sighting.etag or "*",))
+    for _ in range(TRIES):
         try:
-            receipt = await propose(
-                context,
-                access.row,
-                lambda now, seen=seen: DeleteSeen(  # type: ignore[misc]
-                    bucket=bucket,
-                    key=key,
-                    bucket_epoch=now.epoch,
-                    versioning=now.versioning,
-                    seen=seen,
-                    marker_headers=add_writer(b"", identify_writer(caller)),
-                ),
-                deadline=deadline,
-            )
+            return await reserve_and_commit(context, access.row, key, precondition, delete_current, deadline=deadline)
         except Conflict as error:
             if error.code != "meta.object_changed":
                 raise
-            continue
-        await end_write(majority, receipt.version_id)
-        return Deletion(existed=True, version=version_name(receipt.version_id), marker=receipt.version_id != CURRENT)
     raise Unavailable("objects.keeps_changing", "the object keeps being modified concurrently")

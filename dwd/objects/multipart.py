@@ -33,6 +33,7 @@ from dwd.objects.checksum_support import (
     with_checksum,
 )
 from dwd.objects.completion import assemble_parts
+from dwd.objects.conditional import propose_write, shard_precondition
 from dwd.objects.consistency import begin_write, end_write, require_region_can_serve
 from dwd.objects.content_checks import load_validator, require_same_rules, validate_upload
 from dwd.objects.context import Context, lock_for, propose
@@ -47,7 +48,6 @@ from dwd.objects.encryption import Encryption
 from dwd.objects.listing import build_part_info, upload_info
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.part_access import authorize_part
-from dwd.objects.put import shard_precondition
 from dwd.objects.retried_completion import no_such_upload_error, replay_completion
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
@@ -240,9 +240,11 @@ async def complete_upload(
     assembled = await run_in_steps(assemble_parts(upload, parts, stored, claim))
     chosen, headers = [stored[part.number] for part in assembled.chosen], decode_headers(pending.headers)
     await _check_content(context, row, pending, chosen, claim.customer_key, deadline=deadline)
-    receipt = await propose(
+    receipt = await propose_write(
         context,
         row,
+        key,
+        precondition,
         lambda current: commands.CompleteUpload(
             bucket=bucket,
             key=key,

@@ -14,9 +14,10 @@ from dwd.objects.access.acl import AclSpec
 from dwd.objects.at_rest import Protection, choose_protection
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.conditional import propose_write, shard_precondition
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import with_validation
-from dwd.objects.context import Context, lock_for, propose
+from dwd.objects.context import Context, lock_for
 from dwd.objects.core.checksums import checksum_text
 from dwd.objects.core.headers import encode_without_writer
 from dwd.objects.core.names import NEW_KEY, version_name
@@ -29,7 +30,6 @@ from dwd.objects.upload_port import Body
 from dwd.objects.values import NO_CONDITION, Caller, Checksum, ObjectHeaders, ObjectInfo, Precondition
 
 RENEW_MAJORITY_SECONDS = 5.0
-_UNCONDITIONAL = commands.Precondition()
 
 
 async def put(
@@ -86,7 +86,9 @@ async def put(
     request_fields = (stored.size, stored.etag, encoded, precondition.if_match, precondition.if_none_match)
     once = build_dedup_token(caller, idempotency_key, row, key, "put", *request_fields)
     receipt = await await_original_receipt(
-        upload.commit(lambda: propose(context, row, build_command, deadline=deadline, once=once))
+        upload.commit(
+            lambda: propose_write(context, row, key, precondition, build_command, deadline=deadline, once=once)
+        )
     )
     await end_write(majority, receipt.version_id)
     return _build_object_info(protection, stored, headers, checksum, receipt)
@@ -136,9 +138,3 @@ async def _authorize_put(
         context.gate.require_open()
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     return access.row, await authorize_new_object(context, access, key, headers, acl, encryption, deadline=deadline)
-
-
-def shard_precondition(precondition: Precondition) -> commands.Precondition:
-    if precondition is NO_CONDITION:
-        return _UNCONDITIONAL
-    return commands.Precondition(if_match=precondition.if_match, if_none_match=precondition.if_none_match)

@@ -1,12 +1,12 @@
 """Defines the interfaces through which the object API uses other regions.
 
-`dwd.regions.replication.levels` and `dwd.regions.strong` implement them.
+`dwd.regions.replication.levels`, `dwd.regions.conditional` and `dwd.regions.strong` implement them.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Protocol, TypeVar, runtime_checkable
 
@@ -22,12 +22,13 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import DeleteSeen, Precondition, VersionCommand
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.queries import ListUploads, UploadsAnswer
-from dwd.meta.core.shard.replication.rows import Content
+from dwd.meta.core.shard.replication.rows import Content, Reservation
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.runtime.files import Buffer
 
 P = TypeVar("P")
+T = TypeVar("T")
 Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
@@ -198,6 +199,26 @@ class StrongWrites(Protocol):
         ...
 
 
+class ConditionalWrites(Protocol):
+    """Lets at most one of the conditional writes that race in different regions succeed."""
+
+    async def write(
+        self,
+        row: BucketRow,
+        key: str,
+        condition: Precondition,
+        commit: Callable[[Reservation], Awaitable[T]],
+        *,
+        deadline: float,
+    ) -> T:
+        """Brings the key up to date, and calls `commit` with a reservation, which its command must carry.
+
+        It calls `commit` again if that raises Conflict geo.reservation_lost. Besides the other errors of `commit`, it
+        raises Conflict objects.precondition_failed, and Unavailable geo.undecided if nothing was written.
+        """
+        ...
+
+
 class Lease(Protocol):
     """This region's time-limited right to acknowledge writes. Its expiry stops a region that was failed over."""
 
@@ -220,6 +241,7 @@ class RegionPorts:
     uploads: Uploads | None = None
     strong_reads: StrongReads | None = None
     strong_writes: StrongWrites | None = None
+    conditional_writes: ConditionalWrites | None = None
     lease: Lease | None = None
     first_check: asyncio.Event | None = None
     """An event that is set once this node has asked the other regions whether its disks were rolled back."""

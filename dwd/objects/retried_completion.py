@@ -12,6 +12,7 @@ from dwd.meta.core.shard.queries import FindCompleted, HeadObject
 from dwd.objects.at_rest import (
     object_encryption,
 )
+from dwd.objects.conditional import shard_precondition
 from dwd.objects.consistency import end_write
 from dwd.objects.context import Context
 from dwd.objects.core.checksums import (
@@ -20,7 +21,6 @@ from dwd.objects.core.checksums import (
 )
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import version_name
-from dwd.objects.put import shard_precondition
 from dwd.objects.regions_port import Majority, require_port
 from dwd.objects.values import (
     CompletedPart,

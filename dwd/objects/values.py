@@ -46,6 +46,8 @@ class Precondition:
 
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
+    is_regional: bool = False
+    """Whether this region checks it alone. The conditions of jobs only guard against overwriting a newer object."""
 
 
 NO_CONDITION = Precondition()

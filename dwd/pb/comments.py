@@ -727,7 +727,7 @@ COMMENTS = {
     'dwd.admin.v1.Geo.SetBandwidth': 'Replaces the bandwidth limits for one destination region. Errors: InvalidArgument.',
     'dwd.admin.v1.Geo.SyncRegions': 'Compares regions like VerifyRegions, and resends the changes that are missing on either side.',
     'dwd.admin.v1.Geo.VerifyRegions': 'Compares this region with the other regions for a few seconds. Repeat the call with `next` until `next` is empty.',
-    'dwd.admin.v1.GeoChange.kind': 'One of write, deletion or conflict record.',
+    'dwd.admin.v1.GeoChange.kind': 'One of write, deletion, conflict record or reservation.',
     'dwd.admin.v1.GeoChange.region': 'The destination region.',
     'dwd.admin.v1.GeoChange.state': 'One of arrived, under way, refused, missing or damaged.',
     'dwd.admin.v1.GeoChanges.more': 'True if the list was truncated.',

@@ -577,7 +577,14 @@ def regions(tmp_path: Path) -> Iterator[Federation]:
 
 
 @on(0)
-@proves("RegionDown", "ReplicationLagging", "RpoGuardRefusing", "ConflictsWaiting", "ReplicationRefused")
+@proves(
+    "RegionDown",
+    "ReplicationLagging",
+    "RpoGuardRefusing",
+    "ConflictsWaiting",
+    "ReplicationRefused",
+    "ConditionalWriteLost",
+)
 def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, regions: Federation) -> None:
     alerts.tune("ReplicationLagging", 5)
     for bucket in ("both", "guarded", "small"):
@@ -590,8 +597,8 @@ def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, reg
             regions.s3["eu"].put_object(Bucket="guarded", Key="k", Body=b"x")
 
     regions.cut("eu", "us")
-    for name, client in regions.s3.items():
-        client.put_object(Bucket="both", Key="k", Body=name.encode())
+    regions.s3["eu"].put_object(Bucket="both", Key="k", Body=b"eu", IfNoneMatch="*")
+    regions.s3["us"].put_object(Bucket="both", Key="k", Body=b"us")
     regions.s3["eu"].put_object(Bucket="small", Key="k", Body=bytes(2_000))
     regions.dwctl("us", "bucket", "quota", "small", "--bytes", "1000").good()
     alerts.fires("RpoGuardRefusing", write)
@@ -599,11 +606,13 @@ def test_cut_link_and_what_it_leaves_behind_raise_alerts(alerts: AlertWatch, reg
     assert alerts.fires("ReplicationLagging", region="us")["muted_by"]
     regions.heal()
     alerts.fires("ConflictsWaiting")
+    alerts.fires("ConditionalWriteLost")
     alerts.fires("ReplicationRefused", region="us")
     regions.dwctl("us", "bucket", "quota", "small", "--bytes", "1GiB").good()
     alerts.do("geo", "conflict", "resolve", "both", "k", "--keep", "current", "--yes")
     alerts.do("geo", "dead-letters", "retry")
     alerts.resolve("RegionDown", "ReplicationLagging", "RpoGuardRefusing", "ConflictsWaiting", "ReplicationRefused")
+    alerts.resolve("ConditionalWriteLost")
 
 
 @on(0)

@@ -54,6 +54,7 @@ BY_CODE = {
     "geo.relearning": S3Error("ServiceUnavailable", 503),
     "geo.bytes_away": S3Error("ServiceUnavailable", 503),
     "geo.strong_changing": S3Error("ServiceUnavailable", 503),
+    "geo.undecided": S3Error("ServiceUnavailable", 503),
     "geo.no_quorum": S3Error("ServiceUnavailable", 503),
     "geo.quorum_incomplete": S3Error("ServiceUnavailable", 503),
     "geo.rpo_exceeded": S3Error("SlowDown", 503),

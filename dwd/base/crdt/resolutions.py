@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.crdt.clock import covers, dot_at, vector_of
+from dwd.base.crdt.clock import covers, dot_at, region_of, vector_of
 from dwd.base.crdt.register import Register, Ruling, overwrite
 from dwd.base.ids import RegionId, Stamp
 
@@ -64,6 +64,36 @@ def mark_for_deletion(current: Register) -> Register:
 def follows_deletion(register: Register, dot: Stamp) -> bool:
     """Returns whether the key was deleted between the write `dot` and the write in this register."""
     return has_seen(register, dot) and has_seen(register, dot_at(dot, _DELETIONS))
+
+
+def mark_conditional(register: Register, *, follows: Stamp) -> Register:
+    """Returns the register of a conditional write. Unlike that of any other write, its vector includes its own dot.
+
+    `follows` is the newest version that it had seen, or 0. A version has a register of its own, which replaces no
+    deleted write, so the reserved vector entry is free to hold that time.
+    """
+    before = (dot_at(follows, _DELETIONS),) if follows else ()
+    return replace(register, vector=vector_of((*register.vector, *before, register.dot)))
+
+
+def is_conditional(register: Register) -> bool:
+    """Returns whether a client made this write under a condition, such as If-Match."""
+    return register.dot in register.vector
+
+
+def have_raced(earlier: Register, later: Register) -> bool:
+    """Returns whether two versions are conditional writes of different regions, and `later` missed `earlier`."""
+    return (
+        is_conditional(earlier)
+        and is_conditional(later)
+        and region_of(earlier.dot) != region_of(later.dot)
+        and read_followed_version(later) < dot_at(earlier.dot, _DELETIONS)
+    )
+
+
+def read_followed_version(register: Register) -> Stamp:
+    """Returns the time of the newest version that a conditional write had seen, or 0."""
+    return next((dot for dot in register.vector if region_of(dot) == _DELETIONS), Stamp(0))
 
 
 def build_deletion_trace(deletion: Register, winner: Register) -> Register | None:

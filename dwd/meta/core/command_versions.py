@@ -71,7 +71,7 @@ from dwd.meta.core.shard.commands import (
 )
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.replication import schema as shared
-from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
+from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, ReserveKey, SharedCommand
 from dwd.meta.core.shard.resharding import schema as resharding
 from dwd.meta.core.shard.resharding.commands import (
     REPAIR_VERSION,
@@ -124,6 +124,7 @@ SINCE: Mapping[type[object], int] = {
     RepairShardMap: REPAIR_VERSION,
     RevertKeys: REVERT_VERSION,
     DropTrash: gates.TRASH,
+    ReserveKey: gates.RESERVATIONS,
 }
 """Maps each command type that was added after the oldest group version to the version that introduced it.
 
@@ -135,6 +136,8 @@ _WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket,
 
 def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
+    if getattr(command, "reservation", None) is not None:
+        return gates.RESERVATIONS
     if isinstance(command, _WITH_LATER_FIELDS) and (version := _find_version_of_fields(command)):
         return version
     since = SINCE.get(type(command), OLDEST)

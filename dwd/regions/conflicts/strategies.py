@@ -13,7 +13,7 @@ from typing import assert_never
 
 from dwd.base.crdt.clock import region_of
 from dwd.base.crdt.register import Register
-from dwd.base.crdt.resolutions import origin_of
+from dwd.base.crdt.resolutions import is_conditional, origin_of
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.regions import FederationConfig, Region, RegionState
@@ -56,7 +56,7 @@ def resolver_region(charter: FederationConfig, settings: Replication) -> Region 
     )
 
 
-def plan_resolution(  # noqa: PLR0911 - a table
+def plan_resolution(  # noqa: C901, PLR0911 - a table
     record: ConflictRecord, settings: Replication, charter: FederationConfig, versioning: Versioning
 ) -> Plan:
     """Returns how and when the bucket's strategy resolves this conflict.
@@ -65,6 +65,8 @@ def plan_resolution(  # noqa: PLR0911 - a table
     """
     if record.loser.lacked_quorum:
         return Plan(words="needs an operator: it was written to outdated disks without a vote")
+    if is_conditional(record.loser):
+        return Plan(words="needs an operator: its writer was told that its condition held")
     if record.is_early:
         return Plan(words="waiting for the winning version to arrive")
     due_unix_ms = stamp_ms(record.recorded) + settings.conflict_keep_days * DAY_MS

@@ -13,10 +13,10 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from dwd.base import backoff
+from dwd.base.crdt.resolutions import is_conditional
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.ids import GroupId, LogIndex, Stamp
 from dwd.base.regions import Federation, FederationConfig
-from dwd.base.replication import Strategy
 from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage, CountConflicts, Keep
 from dwd.objects.context import Context
 from dwd.regions.conflicts.hook import Webhooks, merge_with_hook
@@ -40,10 +40,18 @@ _STALE_RECORD_CODES = frozenset({"geo.conflict_changed", "geo.no_such_conflict"}
 OPEN = gauge(
     "dwd.conflicts.open", "Open conflicts in the shards that this node leads", "{conflict}", needed_by=Audience.OWNERS
 )
+CONDITIONAL = gauge(
+    "dwd.conflicts.conditional",
+    "Open conflicts in which a conditional write lost, in the shards that this node leads",
+    "{conflict}",
+    needed_by=Audience.ON_CALL,
+)
 
 
 class Resolver:
     """The worker that resolves conflicts. `open_records` is the number of open conflicts in its last round.
+
+    `conditional_records` counts those whose loser is a conditional write. Only the resolving region counts them.
 
     The callback `require_confirmed` raises if this region may have restarted on rolled-back disks. Such disks may list
     conflicts that have already been resolved.
@@ -57,7 +65,8 @@ class Resolver:
         self._context = context
         self._meta, self._clock = context.meta, context.clock
         self._webhooks = webhooks
-        self.open_records = 0
+        self.open_records = self.conditional_records = 0
+        self._conditional_in_round = 0
         self._round: deque[tuple[GroupId, ConflictsPage]] = deque()
         self._positions: dict[GroupId, LogIndex] = {}
         self._due_unix_ms = self._rested_unix_ms = 0.0
@@ -91,6 +100,8 @@ class Resolver:
         if self._round:
             return Progress.BUSY
         last_error, self._last_error = self._last_error, None
+        if last_error is None or self._conditional_in_round > self.conditional_records:
+            self.conditional_records = self._conditional_in_round
         if last_error is not None:
             raise last_error
         return Progress.IDLE
@@ -107,15 +118,16 @@ class Resolver:
         buckets = [(group, count) for group, answer in counts.items() for count in answer.buckets]
         self._round.extend((group, ConflictsPage(bucket=count.bucket)) for group, count in buckets)
         self.open_records = sum(count.records for _, count in buckets)
-        self._positions, self._due_unix_ms = led, math.inf
+        self._positions, self._due_unix_ms, self._conditional_in_round = led, math.inf, 0
         self._rested_unix_ms = now + min(self.open_records * REST_MS_A_RECORD, REST_MS_MAX)
 
     async def _process_page(self, federation: Federation, group: GroupId, query: ConflictsPage) -> None:
         view, config = self._meta.view, federation.charter
         row, settings = view.bucket(query.bucket), view.replication(query.bucket)
-        if row is None or settings.strategy is Strategy.MANUAL or resolver_region(config, settings) != federation.own:
+        if row is None or resolver_region(config, settings) != federation.own:
             return
         page = await self._meta.read_group(group, query, deadline=self._new_deadline())
+        self._conditional_in_round += sum(is_conditional(record.loser) for record in page.records)
         for record in page.records:
             outdated = view.federation() != federation or view.replication(row.name) != settings
             if outdated or not self._meta.leads(group):

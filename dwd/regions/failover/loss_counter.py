@@ -21,6 +21,7 @@ from typing import ClassVar
 
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import region_of
+from dwd.base.crdt.resolutions import is_conditional
 from dwd.base.errors import InvalidArgument
 from dwd.base.failovers import Failover, LossBasis, Risk
 from dwd.base.frozen import frozen
@@ -166,9 +167,9 @@ def _find_loss(
     first, basis = min(lost), LossBasis.EXACT
     stored = min((entry.since for entry in history), default=change.since)
     own = next((entry.register for entry in history if entry.register.dot == change.dot), None)
-    if own is not None and change.dot in lost:
+    if own is not None and change.dot in lost and not is_conditional(own):
         follows_loss = any(region_of(dot) == source and received < dot < first for dot in own.vector)
-    else:  # an edit does not say what it replaced
+    else:  # neither an edit nor a conditional write says which write of its own region it replaced
         follows_loss = stamp_ms(min(stored, change.since)) < stamp_ms(first)
     if follows_loss:
         seen = (change.dot, *change.edits, *(own.vector if own else ()))

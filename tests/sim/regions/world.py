@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from functools import cache, partial
 from pathlib import Path
 from typing import Any
@@ -32,6 +32,7 @@ from tests.sim.regions.history import History
 from tests.sim.regions.links import LATE_SECONDS_MAX, Wan
 from tests.sim.regions.nemesis import Nemesis, leap
 from tests.sim.regions.old_disks import OldDisks
+from tests.sim.regions.races import Races
 from tests.sim.regions.report import Report
 from tests.sim.regions.settle import collect_garbage, settle
 from tests.sim.regions.site import BLOCK_BYTES, Site
@@ -43,8 +44,10 @@ SHARDS = {"eu": (b"",), "us": (b"", b"plain\0c"), "ap": (b"",), "witness": (b"",
 STRATEGIES = (*Strategy, Strategy.PRIORITY, Strategy.PRIORITY)
 """Seeds take them in turn. Priorities have the most ways to go wrong."""
 RPO_SECONDS = 3
+REQUEST_SECONDS = 20
 LAST_WRITE = "last"
 OLD_DISKS_EVERY = 3
+RACES_EVERY = 4
 WEEKS_MAX = 6
 """Conflict records go after a week and leave tombstones, which go a week after all regions have them."""
 MEMORY = Path("/dev/shm")
@@ -79,10 +82,12 @@ async def _live(wan: Wan, root: Path, seconds: float, seed: int) -> None:
         await world.federate()
         with reshaping.reshaped([site for site in world.sites if not site.region.witness], seed):
             await world.suffer(seconds)
-        phases = [world.recover, world.grow_old]
+        phases: list[Callable[[], Awaitable[None]]] = [world.recover, world.grow_old]
         if seed % OLD_DISKS_EVERY == 1:
             phases[1:] = [world.copy_disks, world.recover, world.delete_last_write, world.grow_old]
             phases += [world.put_disks_back, world.recover]
+        if seed % RACES_EVERY == 2:
+            phases += [partial(world.race, fences=False), partial(world.race, fences=True)]
         for phase in phases:
             if not wan.report.checker:
                 await phase()
@@ -106,6 +111,7 @@ class _World:
         self._history = History(wan.report)
         self._clients = Clients(wan.rng, self._history, narrow=not seed % 3)
         self._old_disks: OldDisks | None = None
+        self._races = Races(wan, self.sites, self._clients)
 
     async def federate(self) -> None:
         """The first region has buckets and objects before it becomes one."""
@@ -167,6 +173,20 @@ class _World:
     async def put_disks_back(self) -> None:
         if self._old_disks is not None:
             await self._old_disks.put_back(self._wan, self.sites, self._clients)
+
+    async def race(self, *, fences: bool) -> None:
+        """Only an unplanned failover may let two conditional writes win. Their conflict must not expire."""
+        if not fences:
+            await self._races.create_buckets()
+            await self.recover()
+        await self._races.run(SECONDS / 2, fences=fences)
+        self._wan.weather.clear()
+        await asyncio.sleep(REQUEST_SECONDS)
+        await self.recover()
+        leap(self.sites, 8 * DAY_MS)
+        await asyncio.sleep(3)
+        if not self._report.checker:
+            await self._races.judge()
 
     async def recover(self) -> None:
         self._wan.weather.clear()

@@ -25,7 +25,7 @@ from dwd.base.settings.declaration import Stored
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.settings.keys import Scope
 from dwd.base.units import format_bytes
-from dwd.base.versions import is_hidden_version
+from dwd.base.versions import RESERVED, REVOKED, is_hidden_version
 from dwd.meta.codec import encode_value
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, SurveyFailures, SurveyKey
@@ -281,11 +281,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             bucket=bucket,
             key=version.slot.key,
             version=version_name(version.slot.name),
-            kind="conflict record"
-            if is_hidden_version(version.slot.name)
-            else "deletion"
-            if version.deleted
-            else "write",
+            kind=_name_change(version),
             region=region.name,
             state=state,
             bytes=version.size,
@@ -392,3 +388,11 @@ async def _explain_stuck_backlog(context: AdminContext, backlog: Backlog) -> str
         for failure in (await meta.read_group(group, query, deadline=deadline)).sightings:
             return failure.reason
     return ""
+
+
+def _name_change(version: Sighting) -> str:
+    if version.slot.name in {RESERVED, REVOKED}:
+        return "reservation"
+    if is_hidden_version(version.slot.name):
+        return "conflict record"
+    return "deletion" if version.deleted else "write"

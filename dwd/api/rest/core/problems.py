@@ -65,7 +65,14 @@ _BY_KIND: tuple[tuple[type[DwError], _Kind], ...] = (
 _FAILED = _Kind(500, ASK, "internal error on the node")
 
 _PUBLIC_CODES = frozenset(
-    {"geo.no_quorum", "geo.quorum_incomplete", "geo.bytes_away", "geo.relearning", "geo.strong_changing"}
+    {
+        "geo.no_quorum",
+        "geo.quorum_incomplete",
+        "geo.bytes_away",
+        "geo.relearning",
+        "geo.strong_changing",
+        "geo.undecided",
+    }
 )
 """The codes of errors whose details are shown to applications, and not only to operators.
 

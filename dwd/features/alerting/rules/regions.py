@@ -117,6 +117,22 @@ RULES = (
         runbook="docs/how-to/failover.md#fail-over-a-region",
     ),
     Rule(
+        name="ConditionalWriteLost",
+        condition=Threshold(
+            build_gauge_signal("dwd.conflicts.conditional", combine=Combine.SUM), says="Hidden writes: {value}"
+        ),
+        severity=Severity.CRITICAL,
+        for_seconds=0,
+        clear_seconds=5 * MINUTE,
+        summary="A conditional write was acknowledged, and then lost a conflict",
+        meaning="Another region wrote the key at the same time, without a condition or across an unplanned failover.",
+        impact="A table may lack a commit, or two clients may have held one lock. The hidden version is kept.",
+        diagnosis="List the conflicts.",
+        command="dwctl geo conflict list",
+        mitigation="Repeat the hidden write through its application, then run `dwctl geo conflict resolve`.",
+        runbook="docs/how-to/failover.md#fail-over-a-region",
+    ),
+    Rule(
         name="ConflictsWaiting",
         condition=Threshold(
             build_gauge_signal("dwd.conflicts.open", combine=Combine.SUM), says="Open conflicts: {value}"

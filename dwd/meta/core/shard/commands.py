@@ -23,6 +23,7 @@ from dwd.meta.core.shard.changelog.commands import HistoryCommand
 from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.replication.commands import SharedCommand, SharedKeyedCommand
+from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, Room
@@ -52,6 +53,11 @@ class Precondition:
 
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
+
+    def holds_for(self, etag: str | None) -> bool:
+        """Returns whether an object with this ETag meets the conditions. None stands for no object."""
+        names = set() if etag is None else {"*", etag}
+        return (not self.if_match or not names.isdisjoint(self.if_match)) and names.isdisjoint(self.if_none_match)
 
 
 @frozen
@@ -113,6 +119,7 @@ class PutObject:
     meta.bundle_closed.
     """
     imported: Imported | None = None
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -164,6 +171,7 @@ class DeleteObject:
     imported: Imported | None = None
     marker_headers: bytes = b""
     """Headers that name the writer, for the delete marker and the trash. A shard ignores them before version 21."""
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -177,6 +185,7 @@ class DeleteSeen:
     seen: LogIndex
     """The value of ObjectRow.changed that the proposer read."""
     marker_headers: bytes = b""
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -216,6 +225,7 @@ class CopyInsideShard:
     era: int = 0
     trashed: TrashSource | None = None
     """The entry to restore. It replaces the fields that describe the source."""
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -291,6 +301,7 @@ class CompleteUpload:
     """The quota to enforce, or None, as in PutObject."""
     era: int = 0
     imported: Imported | None = None
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -862,6 +873,8 @@ class GetSchemeUse(ShardQuery[SchemeUse]):
 
 # The unions of all the above.
 
+ConditionalCommand = PutObject | DeleteObject | DeleteSeen | CopyInsideShard | CompleteUpload
+"""The writes that can have a `reservation`. With one, they can also fail with Conflict geo.reservation_lost."""
 KeyedCommand = (
     PutObject
     | StageBlocks

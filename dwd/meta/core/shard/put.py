@@ -17,7 +17,7 @@ from dwd.meta.core.shard.commands import (
     DeleteSeen,
     PutObject,
 )
-from dwd.meta.core.shard.replication import local_writes, slots
+from dwd.meta.core.shard.replication import local_writes, reservations, slots
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.shard.strong import drafts
@@ -48,6 +48,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     staged = _check_data_source(shard, command, key, at) if member is None else None
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
+    reservations.check(shard, command.bucket, command.key, command.reservation)
     quotas.check(shard, command.bucket, key, command.size, old, command.versioning, command.room)
 
     encoded_extents: bytes | None = None
@@ -93,7 +94,10 @@ def store_object(
     if not isinstance(command, CopyInsideShard) and command.imported is not None:
         return imports.insert_imported(shard, command, command.imported, new, at)
     key = command.key.encode()
-    return versions.write(shard, command.bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
+    name = versions.write(shard, command.bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
+    if command.reservation is not None:
+        reservations.mark_write(shard, command.bucket, command.key, name, at)
+    return name
 
 
 def _check_data_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists.Staged | None:
@@ -125,6 +129,7 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
     versions.check(shard, command.versioning)
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
+    reservations.check(shard, command.bucket, command.key, command.reservation)
     if (imported := command.imported) is not None:
         imports.check(shard, command, at)
         check_metadata(size=0, etag="", headers=imported.marker_headers, checksum="")
@@ -145,6 +150,7 @@ def delete_if_unchanged(shard: Shard, command: DeleteSeen, at: At) -> Receipt:
     old = objects.find(shard.tx, command.bucket, key)
     if (0 if old is None else old.changed) != command.seen:
         raise Conflict("meta.object_changed", "the object is not what it was when its deletion was decided")
+    reservations.check(shard, command.bucket, command.key, command.reservation)
     return _delete(shard, command, old, at)
 
 
@@ -158,6 +164,8 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
         objects.remove(shard, command.bucket, key, old, at)
     else:  # a running restore may be about to create the key
         shard.trackers.record_change(command.bucket, key, NULL_VERSION, deleted=True)
+    if command.reservation is not None and name != CURRENT:
+        reservations.mark_write(shard, command.bucket, command.key, name, at)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=name)
 
 
@@ -226,6 +234,7 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     check_metadata(size=source.size, etag=source.etag, headers=headers, checksum=checksum)
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
+    reservations.check(shard, command.bucket, command.key, command.reservation)
     quotas.check(shard, command.bucket, key, source.size, old, command.versioning, command.room)
 
     objects.add_data_reference(shard, source)

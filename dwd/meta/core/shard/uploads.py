@@ -36,6 +36,7 @@ from dwd.meta.core.shard.commands import (
     SharePart,
 )
 from dwd.meta.core.shard.queries import FindCompleted, GetObject
+from dwd.meta.core.shard.replication import reservations
 from dwd.meta.core.shard.rows import CompletedRow
 from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.tx import At
@@ -190,6 +191,7 @@ def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
         raise InvalidArgument("objects.too_large", f"an object has at most {OBJECT_BYTES_MAX} bytes", size=size)
     check_metadata(size=size, etag=command.etag, headers=upload.headers, checksum=command.checksum)
     objects.check_precondition(command.precondition, old)
+    reservations.check(shard, command.bucket, command.key, command.reservation)
     imports.check(shard, command, at)
     quotas.check(shard, command.bucket, key, size, old, command.versioning, command.room)
 

@@ -243,7 +243,7 @@ class GeoChange(_message.Message):
     key: _builtins.str
     version: _builtins.str
     kind: _builtins.str
-    """One of write, deletion or conflict record."""
+    """One of write, deletion, conflict record or reservation."""
     region: _builtins.str
     """The destination region."""
     state: _builtins.str

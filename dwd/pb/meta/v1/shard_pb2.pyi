@@ -609,6 +609,28 @@ class Precondition(_message.Message):
 Global___Precondition: _TypeAlias = Precondition  # noqa: Y015
 
 @_typing.final
+class Reservation(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DOT_FIELD_NUMBER: _builtins.int
+    BASE_FIELD_NUMBER: _builtins.int
+    dot: _builtins.int
+    base: _builtins.int
+    def __init__(
+        self,
+        *,
+        dot: _builtins.int = ...,
+        base: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "dot", b"dot"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Reservation: _TypeAlias = Reservation  # noqa: Y015
+
+@_typing.final
 class Room(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -683,6 +705,7 @@ class PutObject(_message.Message):
     MEMBER_FIELD_NUMBER: _builtins.int
     BUNDLE_KEY_FIELD_NUMBER: _builtins.int
     IMPORTED_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -710,6 +733,8 @@ class PutObject(_message.Message):
     def member(self) -> Global___BundleMember: ...
     @_builtins.property
     def imported(self) -> Global___Imported: ...
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -734,10 +759,11 @@ class PutObject(_message.Message):
         member: Global___BundleMember | None = ...,
         bundle_key: _builtins.str = ...,
         imported: Global___Imported | None = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "imported", b"imported", "inline", b"inline", "lock", b"lock", "member", b"member", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "_reservation", b"_reservation", "imported", b"imported", "inline", b"inline", "lock", b"lock", "member", b"member", "precondition", b"precondition", "reservation", b"reservation", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "imported", b"imported", "inline", b"inline", "key", b"key", "lock", b"lock", "member", b"member", "part_count", b"part_count", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_inline", b"_inline", "_member", b"_member", "_reservation", b"_reservation", "blocks", b"blocks", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "checksum", b"checksum", "era", b"era", "etag", b"etag", "headers", b"headers", "imported", b"imported", "inline", b"inline", "key", b"key", "lock", b"lock", "member", b"member", "part_count", b"part_count", "precondition", b"precondition", "reservation", b"reservation", "room", b"room", "sealing", b"sealing", "size", b"size", "staged", b"staged", "storage_class", b"storage_class", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
     _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
@@ -745,12 +771,16 @@ class PutObject(_message.Message):
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015
     _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
     _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inline) -> _WhichOneofReturnType__inline | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__member) -> _WhichOneofReturnType__member | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___PutObject: _TypeAlias = PutObject  # noqa: Y015
 
@@ -829,6 +859,7 @@ class DeleteObject(_message.Message):
     ERA_FIELD_NUMBER: _builtins.int
     IMPORTED_FIELD_NUMBER: _builtins.int
     MARKER_HEADERS_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -839,6 +870,8 @@ class DeleteObject(_message.Message):
     def precondition(self) -> Global___Precondition: ...
     @_builtins.property
     def imported(self) -> Global___Imported: ...
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -850,14 +883,20 @@ class DeleteObject(_message.Message):
         era: _builtins.int = ...,
         imported: Global___Imported | None = ...,
         marker_headers: _builtins.bytes = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "imported", b"imported", "precondition", b"precondition"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_reservation", b"_reservation", "imported", b"imported", "precondition", b"precondition", "reservation", b"reservation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "imported", b"imported", "key", b"key", "marker_headers", b"marker_headers", "precondition", b"precondition", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_reservation", b"_reservation", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "imported", b"imported", "key", b"key", "marker_headers", b"marker_headers", "precondition", b"precondition", "reservation", b"reservation", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
     _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___DeleteObject: _TypeAlias = DeleteObject  # noqa: Y015
 
@@ -871,12 +910,15 @@ class DeleteSeen(_message.Message):
     VERSIONING_FIELD_NUMBER: _builtins.int
     SEEN_FIELD_NUMBER: _builtins.int
     MARKER_HEADERS_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
     versioning: _control_pb2.Versioning.ValueType
     seen: _builtins.int
     marker_headers: _builtins.bytes
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -886,12 +928,15 @@ class DeleteSeen(_message.Message):
         versioning: _control_pb2.Versioning.ValueType = ...,
         seen: _builtins.int = ...,
         marker_headers: _builtins.bytes = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_reservation", b"_reservation", "reservation", b"reservation"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "marker_headers", b"marker_headers", "seen", b"seen", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reservation", b"_reservation", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "marker_headers", b"marker_headers", "reservation", b"reservation", "seen", b"seen", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___DeleteSeen: _TypeAlias = DeleteSeen  # noqa: Y015
 
@@ -1043,6 +1088,7 @@ class CopyInsideShard(_message.Message):
     SOURCE_SEEN_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
     TRASHED_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -1065,6 +1111,8 @@ class CopyInsideShard(_message.Message):
     def room(self) -> Global___Room: ...
     @_builtins.property
     def trashed(self) -> Global___TrashSource: ...
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -1086,19 +1134,24 @@ class CopyInsideShard(_message.Message):
         source_seen: _builtins.int = ...,
         era: _builtins.int = ...,
         trashed: Global___TrashSource | None = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "checksum", b"checksum", "headers", b"headers", "lock", b"lock", "precondition", b"precondition", "room", b"room", "trashed", b"trashed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "_reservation", b"_reservation", "checksum", b"checksum", "headers", b"headers", "lock", b"lock", "precondition", b"precondition", "reservation", b"reservation", "room", b"room", "trashed", b"trashed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "headers", b"headers", "key", b"key", "lock", b"lock", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "source_bucket", b"source_bucket", "source_etag", b"source_etag", "source_key", b"source_key", "source_sealing", b"source_sealing", "source_seen", b"source_seen", "source_version", b"source_version", "trashed", b"trashed", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "_reservation", b"_reservation", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "headers", b"headers", "key", b"key", "lock", b"lock", "precondition", b"precondition", "reservation", b"reservation", "room", b"room", "sealing", b"sealing", "source_bucket", b"source_bucket", "source_etag", b"source_etag", "source_key", b"source_key", "source_sealing", b"source_sealing", "source_seen", b"source_seen", "source_version", b"source_version", "trashed", b"trashed", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__checksum: _TypeAlias = _typing.Literal["checksum"]  # noqa: Y015
     _WhichOneofArgType__checksum: _TypeAlias = _typing.Literal["_checksum", b"_checksum"]  # noqa: Y015
     _WhichOneofReturnType__headers: _TypeAlias = _typing.Literal["headers"]  # noqa: Y015
     _WhichOneofArgType__headers: _TypeAlias = _typing.Literal["_headers", b"_headers"]  # noqa: Y015
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__checksum) -> _WhichOneofReturnType__checksum | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__headers) -> _WhichOneofReturnType__headers | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___CopyInsideShard: _TypeAlias = CopyInsideShard  # noqa: Y015
 
@@ -1286,6 +1339,7 @@ class CompleteUpload(_message.Message):
     ROOM_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
     IMPORTED_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -1304,6 +1358,8 @@ class CompleteUpload(_message.Message):
     def room(self) -> Global___Room: ...
     @_builtins.property
     def imported(self) -> Global___Imported: ...
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -1320,14 +1376,20 @@ class CompleteUpload(_message.Message):
         room: Global___Room | None = ...,
         era: _builtins.int = ...,
         imported: Global___Imported | None = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "imported", b"imported", "lock", b"lock", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_reservation", b"_reservation", "imported", b"imported", "lock", b"lock", "precondition", b"precondition", "reservation", b"reservation", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "etag", b"etag", "imported", b"imported", "key", b"key", "lock", b"lock", "parts", b"parts", "precondition", b"precondition", "room", b"room", "upload", b"upload", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "_reservation", b"_reservation", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "etag", b"etag", "imported", b"imported", "key", b"key", "lock", b"lock", "parts", b"parts", "precondition", b"precondition", "reservation", b"reservation", "room", b"room", "upload", b"upload", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
     _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__imported) -> _WhichOneofReturnType__imported | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___CompleteUpload: _TypeAlias = CompleteUpload  # noqa: Y015
 

@@ -559,6 +559,43 @@ class SetWriteGate(_message.Message):
 Global___SetWriteGate: _TypeAlias = SetWriteGate  # noqa: Y015
 
 @_typing.final
+class ReserveKey(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    HOLDER_FIELD_NUMBER: _builtins.int
+    BASE_FIELD_NUMBER: _builtins.int
+    SETTLED_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.str
+    bucket_epoch: _builtins.int
+    revision: _builtins.int
+    holder: _builtins.int
+    base: _builtins.int
+    settled: _builtins.int
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        bucket_epoch: _builtins.int = ...,
+        revision: _builtins.int = ...,
+        holder: _builtins.int = ...,
+        base: _builtins.int = ...,
+        settled: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "holder", b"holder", "key", b"key", "revision", b"revision", "settled", b"settled"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReserveKey: _TypeAlias = ReserveKey  # noqa: Y015
+
+@_typing.final
 class ShareBucket(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -37,7 +37,7 @@ from dwd.objects.transfer.own_bucket import CALL_SECONDS, TRANSFER
 from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.observability.logs import render_line
 
-_NEVER = Precondition(if_match=("canary",))
+_NEVER = Precondition(if_match=("canary",), is_regional=True)
 _GOT_THROUGH = frozenset({"objects.no_such_key", "objects.precondition_failed"})
 
 

@@ -15,6 +15,7 @@ from dwd.meta.core.shard.replication import (
     feed,
     inbound,
     merge,
+    reservations,
 )
 from dwd.meta.core.shard.replication.conflict_commands import CloseConflict
 from dwd.meta.core.shard.state import Shard
@@ -41,6 +42,8 @@ def apply(shard: Shard, command: commands.SharedCommand, at: At) -> Receipt:  # 
             return merge.merge_remote(shard, command, at)
         case CloseConflict():
             return conflict_resolution.close_conflict(shard, command, at)
+        case commands.ReserveKey():
+            return reservations.reserve_key(shard, command, at)
         case commands.StageRemote():
             return inbound.stage_remote_block(shard, command, at)
         case commands.AdvanceFeed():

@@ -25,6 +25,7 @@ from dwd.meta.core.shard.rows import Room
 STEP_ROWS = 400
 """The most entries that one command processes."""
 DROP_COPIES_VERSION = gates.DROP_COPIES
+RESERVATION_LOST = "geo.reservation_lost"
 
 
 @frozen
@@ -213,7 +214,25 @@ class MergeRemote:
     """The timestamp of this key's local version whose data is shared instead. It needs active version 21."""
 
 
-SharedKeyedCommand = CloseConflict | MergeRemote | StageRemote
+@frozen
+class ReserveKey:
+    """Reserves a key for the conditional writes of the region `holder`. Receipt.count is the reservation's dot.
+
+    A reservation that the holder already has is returned again, unless it is `settled`. Fails with Conflict
+    geo.reservation_lost if another region has one that is not `settled`, or if the shard knows a federation config
+    after `revision`.
+    """
+
+    bucket: str
+    key: str
+    bucket_epoch: int
+    revision: int
+    holder: RegionId
+    base: Stamp
+    settled: Stamp
+
+
+SharedKeyedCommand = CloseConflict | MergeRemote | StageRemote | ReserveKey
 SharedCommand = (
     SharedKeyedCommand
     | SetWriteGate

@@ -16,10 +16,12 @@ from dataclasses import replace
 from dwd.base.crdt import merkle, resolutions
 from dwd.base.crdt.register import Register, overwrites_unseen
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import NULL_VERSION, Versioning, conflict_version_id
+from dwd.base.versions import LATEST, NULL_VERSION, Versioning, conflict_version_id, is_hidden_version
+from dwd.meta.core.shard import objects
 from dwd.meta.core.shard.replication import entries, slots
 from dwd.meta.core.shard.replication.conflict_commands import REPLACEMENTS_VERSION
-from dwd.meta.core.shard.replication.rows import SharedEntry, Slot
+from dwd.meta.core.shard.replication.rows import Content, SharedEntry, Slot
+from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.versions import Version
 from dwd.meta.core.tx import At, Reader, has_version
@@ -72,6 +74,29 @@ def add_record(shard: Shard, bucket: str, key: str, loser: Register, winner: Reg
         etag=content.etag,
     )
     return slot.name
+
+
+def record_racing_version(shard: Shard, bucket: str, slot: Slot, register: Register, at: At) -> bool:
+    """Records a conflict if a conditional write that has just arrived as a new version has raced with another one.
+
+    Both versions stay. The record repeats the earlier one, whose writer was told that it had won. Returns whether a
+    record was added.
+    """
+    key, start = slot.key.encode(), max(resolutions.read_followed_version(register), LATEST)
+    rows = list(shard.tx.rows(_LATER, (bucket, merkle.leaf_of(key), key, start, SUCCESSORS_MAX)))
+    for other in map(entries.decode_entry, rows):
+        if other.register.deleted or is_hidden_version(other.slot.name):
+            continue
+        loser, winner = sorted((register, other.register), key=lambda one: one.dot)
+        found = slots.find(shard.tx, bucket, Slot(key=slot.key, name=loser.dot))
+        if not resolutions.have_raced(loser, winner) or found is None or found.marker:
+            continue
+        if name := add_record(shard, bucket, slot.key, loser, winner, found, at):
+            data = objects.share_data(shard, found.content, found.content.headers, inline_id=-at.index * PLACEMENTS_MAX)
+            content = Content(size=data.size, etag=data.etag, modified=loser.dot)
+            slots.insert(shard, bucket, Slot(key=slot.key, name=name), content, data, at)
+            return True
+    return False
 
 
 def is_superseded(reader: Reader, bucket: str, key: str, register: Register) -> bool:

@@ -13,10 +13,11 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.crdt.clock import check_clock_skew, covers
 from dwd.base.crdt.notes import UNEDITED, merge_notes
 from dwd.base.crdt.register import Register, merge
-from dwd.base.crdt.resolutions import has_missed_edits, origin_of
+from dwd.base.crdt.resolutions import has_missed_edits, is_conditional, origin_of
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, conflict_version_id, is_hidden_version
@@ -67,7 +68,13 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
     _propagate_edits(shard, command, local, at)
     if remote.ruling is not None or is_hidden_version(slot.name):
         conflict_records.undo_resolution(shard, bucket, slot.key, command.versioning, at)
-    return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as))
+    has_raced = (
+        is_conditional(remote)
+        and slot.name == remote.dot
+        and has_version(shard.tx, gates.RESERVATIONS)
+        and conflict_records.record_racing_version(shard, bucket, slot, remote, at)
+    )
+    return Receipt(index=at.index, stamp=at.stamp, existed=content is None, more=bool(keep_as) or has_raced)
 
 
 def make_maybe_deleted_error() -> Conflict:

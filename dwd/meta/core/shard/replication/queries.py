@@ -145,6 +145,11 @@ class KeyStateAnswer:
     horizon: int = 0
     """The feed position of the bucket's newest garbage-collected tombstone."""
 
+    @property
+    def newest(self) -> Stamp:
+        """The time of the newest write, deletion or edit on this page, or 0."""
+        return max((entry.register.newest for entry in self.entries), default=Stamp(0))
+
 
 @frozen
 class GetKeyState(ShardQuery[KeyStateAnswer]):

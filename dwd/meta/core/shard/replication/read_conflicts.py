@@ -8,9 +8,10 @@ from __future__ import annotations
 from functools import partial
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.crdt.clock import dot_at
 from dwd.base.crdt.register import Register
-from dwd.base.crdt.resolutions import holds_restored_version, is_settled_by_client
+from dwd.base.crdt.resolutions import holds_restored_version, is_conditional, is_settled_by_client
 from dwd.base.ids import RegionId
 from dwd.base.versions import LATEST, NULL_VERSION, conflict_version_id
 from dwd.meta.core.shard import read_objects
@@ -77,6 +78,8 @@ def find(reader: Reader, bucket: str, slot: Slot) -> asked.ConflictRecord | None
     holding = contested = entries.find(reader, bucket, Slot(key=slot.key, name=NULL_VERSION))
     if latest is not None and latest.version != NULL_VERSION:
         holding = entries.find(reader, bucket, Slot(key=slot.key, name=latest.version))
+    if is_conditional(entry.register) and has_version(reader, gates.RESERVATIONS):  # it may have lost to a version
+        contested = entries.find(reader, bucket, Slot(key=slot.key, name=entry.register.lost_to)) or contested
     unadopted = None if latest is None else Register(dot=dot_at(latest.modified, own))
     loser, current = entry.register, unadopted if holding is None else holding.register
     winner = None if contested is None else contested.register

@@ -43,6 +43,14 @@ class SharedEntry:
 
 
 @frozen
+class Reservation:
+    """The deciding region's permission for a conditional write, while the key has no change after `base`."""
+
+    dot: Stamp
+    base: Stamp
+
+
+@frozen
 class ContentPart:
     """One part of a multipart object."""
 

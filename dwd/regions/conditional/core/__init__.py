@@ -1,0 +1,1 @@
+"""The rules of conditional writes between regions, without I/O."""
