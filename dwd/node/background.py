@@ -271,7 +271,13 @@ class Background:
             ),
             self.disks,
             build_certificate_worker(context, self.network, self.metadata),
-            LayoutWorker(meta=meta, topology=self.topology, clock=clock, settle_seconds=blocks.layout_settle_seconds),
+            LayoutWorker(
+                meta=meta,
+                topology=self.topology,
+                clock=clock,
+                settle_seconds=blocks.layout_settle_seconds,
+                own_devices=len(context.settings.devices),
+            ),
             FenceWorker(local=self.storage.fragments, meta=meta),
             wakes_on=WATCHED,
         )

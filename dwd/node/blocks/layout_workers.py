@@ -59,7 +59,14 @@ class LayoutWorker:
 
     name = "blocks.layout"
 
-    def __init__(self, *, meta: MetaClient, topology: Topology, clock: Clock, settle_seconds: float) -> None:
+    def __init__(
+        self, *, meta: MetaClient, topology: Topology, clock: Clock, settle_seconds: float, own_devices: int
+    ) -> None:
+        """Creates the worker. The first layout waits up to `settle_seconds` for this node's `own_devices`.
+
+        They are announced one by one, and a layout with only the first would give the first objects a single copy.
+        """
+        self._own_devices = own_devices
         self._meta = meta
         self._topology = topology
         self._clock = clock
@@ -89,7 +96,8 @@ class LayoutWorker:
         if not wanted or (previous is not None and previous.devices == wanted):
             self._seen = None
             return await self._drop_staged_layout() if stale else Progress.IDLE
-        if previous is not None and not self._are_devices_stable(wanted):
+        must_settle = previous is not None or len(wanted) < self._own_devices
+        if must_settle and not self._are_devices_stable(wanted):
             return Progress.IDLE
         if not AUTOMATIC_LAYOUT.effective_value(topology) and previous is not None:
             return Progress.IDLE if staged is not None and not stale else await self._stage(wanted, previous)

@@ -84,13 +84,15 @@ class Control:
 class Members:
     """One device a node; a worker over them."""
 
-    def __init__(self, control: Control, **health: DeviceHealth) -> None:
+    def __init__(self, control: Control, own_devices: int = 1, **health: DeviceHealth) -> None:
         self.health = {int(name[1:]): state for name, state in health.items()}
         self.weight, self.writable = 10, True
         self.control, self.clock = control, ManualClock()
         meta: Any = control
         there: Any = self
-        self.worker = LayoutWorker(meta=meta, topology=there, clock=self.clock, settle_seconds=SETTLE)
+        self.worker = LayoutWorker(
+            meta=meta, topology=there, clock=self.clock, settle_seconds=SETTLE, own_devices=own_devices
+        )
 
     def devices(self) -> dict[DeviceId, DeviceView]:
         return {
@@ -128,6 +130,15 @@ async def test_layout_follows_members_and_not_who_is_up() -> None:
     members.health = {1: UP, 2: UP, 3: LOST}
     assert await members.settled() is Progress.BUSY
     assert (control.proposed[0].epoch, devices_of(control.proposed[0])) == (2, {1, 2})
+
+
+async def test_first_layout_waits_for_all_devices_of_the_node_but_not_for_a_broken_one() -> None:
+    members = Members(Control(topology()), own_devices=2, d1=UP)
+    assert await members.worker.work() is Progress.IDLE
+    members.health[2] = UP
+    assert await members.worker.work() is Progress.BUSY
+    assert devices_of(members.control.proposed[0]) == {1, 2}
+    assert await Members(Control(topology()), own_devices=2, d1=UP).settled() is Progress.BUSY
 
 
 async def test_what_takes_no_data_is_left_out() -> None:
