@@ -22,7 +22,6 @@ def _gate(version: int, description: str) -> int:
 RESERVATIONS = _gate(23, "One region decides each conditional write.")
 
 # Series 1.5
-VOTE_HANDOVER = _gate(22, "The voter of two nodes hands over its vote. Only its own release needs this version.")
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")
 WEBHOOK_ADDRESSES = _gate(22, "A webhook can have a path in its address, any token, and the name `_`.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
@@ -31,11 +30,8 @@ TRASH = _gate(22, "Deleted and overwritten objects stay in a trash.")
 LAYOUT_GAPS = _gate(22, "Any unused layout can retire, even if an older one is still in use.")
 
 # Series 1.4
-APPROVAL_DELAY = _gate(21, "Operations that remove protection can wait for an approval.")
-FAILOVER_LAG_LIMIT = _gate(21, "Automatic failover can have a limit on replication lag.")
 IAM_DETAILS = _gate(21, "IAM has inline policies, tags, paths and the IAM API.")
 KEY_OPTIONS = _gate(21, "A new access key can be disabled, or replace another.")
-LDAP = _gate(21, "Users can come from an LDAP directory.")
 REPLICATION_BATCHES = _gate(21, "Replication counts its backlog and reads versions in batches.")
 RESHARDED_MIRRORS = _gate(21, "Split and merged shards start with their metadata mirrors.")
 RESTORE_BUNDLES = _gate(21, "A restore stores small objects in bundles.")
@@ -44,7 +40,6 @@ SHARD_MAP_REPAIR = _gate(21, "The shard map can be repaired, and closed shards r
 WRITERS = _gate(21, "Object versions record who wrote them.")
 
 # Series 1.3
-MINIO_COMPATIBILITY = _gate(20, "Buckets and users can behave as in MinIO.")
 PROPOSAL_BATCHES = _gate(20, "Nodes accept batches of proposals.")
 RESTORE_BLOCKS = _gate(20, "Restoring an archived object also moves its blocks in other shards.")
 RETURN_DEVICE = _gate(20, "A device can be returned to service.")
@@ -52,7 +47,6 @@ SHARED_BLOCK_MOVES = _gate(20, "Moving a large object to STANDARD also moves its
 SHARED_NAMED_KEYS = _gate(20, "Named encryption keys replicate between regions.")
 
 # Series 1.2
-AUDIT_RENEWAL = _gate(19, "The audit log can change its signing key, or start again.")
 BUCKET_EVENT_WINDOW = _gate(19, "Events about buckets have their own retention limit.")
 BUNDLE_ERASURE = _gate(19, "Deleted objects can be erased from their bundles on request.")
 CLASSIFICATION_RECORDS = _gate(19, "A deleted bucket's classification and frameworks are kept.")
@@ -77,7 +71,6 @@ POSTGRES_SECTION = _gate(18, "The section `sql` of `dwd.toml` is named `postgres
 
 # Series 1.0
 AUDIT_LOG = _gate(17, "The audit log has its own Raft group.")
-CLASSIFICATION = _gate(17, "Every node enforces the classification of buckets.")
 RECORD_TRANSACTIONS = _gate(16, "One command can change several records.")
 SLO_COUNTERS = _gate(16, "The control group stores the counters of SLOs.")
 DELETE_VERSIONS = _gate(15, "One command can delete several versions.")

@@ -136,6 +136,7 @@ class Daemon:
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
         collector = await stack.enter_async_context(export_traces(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
+        await background.regions.require_current_regions()
         background = replace(background, metadata_disk=disk)
         stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)

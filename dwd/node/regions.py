@@ -18,12 +18,13 @@ from dwd.api.admin.deleted_keys import convert_pages
 from dwd.api.s3.rpc.forwarding import Forwarding
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
-from dwd.base.ids import CONTROL_GROUP, ClusterId
+from dwd.base.ids import CONTROL_GROUP, ClusterId, NodeId
 from dwd.base.regions import Federation
 from dwd.features.audit.retention.anchors.region import serve_anchor_requests
 from dwd.meta.core.control.state import Part
-from dwd.meta.core.versions import OLDEST_SERVED
+from dwd.meta.core.versions import NEWEST, OLDEST_SERVED
 from dwd.meta.jobs.store import JobStore
+from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.node.context import NodeContext
 from dwd.node.network import Network
@@ -98,6 +99,8 @@ class NodeRegions:
     """Forwards requests to other regions. `open` sets this attribute."""
     listen: Callable[[], Awaitable[None]]
     """Starts the listener for other regions, if one is configured. Raises Unavailable if the port is taken."""
+    require_current_regions: Callable[[], Awaitable[None]]
+    """Raises VersionRefused if this node starts this release for the first time, beside a region that is too old."""
     _address = ""
     _routes: RouteFinder | None = None
 
@@ -255,6 +258,9 @@ class NodeRegions:
             stack.callback(regions._readiness.export_gauge())
             stack.callback(regions._catch_up.export_gauge())
             regions.context = replace(regions.context, knock=links.probe_listener, address=lambda: regions._address)
+            regions.require_current_regions = partial(
+                _require_current_regions, node_context.identity.node_id, view, versioned
+            )
             regions.listen = partial(regions._listen_once_upgraded, links, listen)
             yield regions
 
@@ -451,6 +457,13 @@ def serve_strong_buckets(
         StrongReconciler(context=objects, proposer=proposer, reading=reader, switch=switch, unused=unused),
         recovery,
     )
+
+
+async def _require_current_regions(node: NodeId, view: ControlView, links: VersionedLinks) -> None:
+    topology = view.topology_or_none()
+    row = topology.node(node) if topology else None
+    if row is not None and row.version_newest < NEWEST and (federation := view.federation()) is not None:
+        await links.require_none_outdated(federation.peers())
 
 
 def _is_paused(workers: WorkerRunner, name: str) -> bool:

@@ -66,8 +66,6 @@ def test_disk_that_release_1_2_marked_lost_is_taken_back(make_cluster, tmp_path)
     disk.rename(cluster.device("n1"))
     cluster.source = None
     cluster.act("start", "n1")
-    until("the next step is named", lambda: "dwctl upgrade finalize" in cluster.dwctl("device", "list").good().out)
-    cluster.dwctl("upgrade", "finalize", "--yes").good()
     cluster.wait_whole(pages=True)
     verify(cluster, BUCKET, OBJECTS)
     until("the bare mount point is given up", lambda: states(cluster) == ["active", "lost"])

@@ -16,7 +16,7 @@ from dataclasses import replace
 import structlog
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, DwError, WrongShard
+from dwd.base.errors import Busy, DwError, Unavailable, WrongShard
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, group_kind
 from dwd.base.limits import CALL_SECONDS
@@ -84,9 +84,15 @@ class MapRepairer:
             else:
                 return RepairReport(warnings=tuple(self._warnings), unavailable=unavailable)
 
-    async def _repair(self, skipped_ids: int) -> tuple[GroupId, ...]:
+    async def _require_upgraded(self) -> None:
+        """Raises Unavailable while an old store may still upgrade itself, which it can do again after a recovery."""
         if self._meta.version(CONTROL_GROUP) < REPAIR_VERSION:  # the recovery may have emptied the local replica
             await self._meta.refresh_view(deadline=self._make_deadline())
+        if self._meta.version(CONTROL_GROUP) < REPAIR_VERSION and self._clock.monotonic() < self._retry_until:
+            raise Unavailable("upgrade.old_store", "the store has not upgraded itself yet")
+
+    async def _repair(self, skipped_ids: int) -> tuple[GroupId, ...]:
+        await self._require_upgraded()
         shard_map = await self._read_map()
         stored, standings = await self._survey(shard_map)
         current = await self._read_map()
@@ -250,7 +256,7 @@ def _describe_owner(owner: Span, serving: GroupId, *, is_behind: bool) -> str:
 def _describe_failure(mismatch: Mismatch, *, is_supported: bool) -> str:
     keys = _describe_keys(replace(mismatch.owners[0], end=mismatch.owners[-1].end))
     shards = join_first_few([f"shard {span.group}" for span in mismatch.shards])
-    reason = "the surviving shards cannot be combined" if is_supported else "the upgrade to 1.4 was not finalized"
+    reason = "the surviving shards cannot be combined" if is_supported else "the store could not upgrade itself"
     return f"the shard map lacks a split or merge of {keys} ({shards}), and {reason}; restore a backup"
 
 

@@ -108,5 +108,8 @@ def explain_wait(topology: Topology, is_down: Callable[[NodeId], bool]) -> str:
     if behind := [row.name for row in topology.nodes if row.version_newest < NEWEST and not is_down(row.node)]:
         return f"it waits for {join_first_few(behind)}; start dwd {THIS} there, or stop the earlier release"
     if topology.shard_map.reshardings:  # the parents and children of a split or merge must have one version
-        return f"it waits for the split or merge of shard {topology.shard_map.reshardings[0].parents[0]} to end"
+        return (
+            f"it waits for the split or merge of shard {topology.shard_map.reshardings[0].parents[0]} to end; if that "
+            "shard has no quorum, start its nodes or run `dwctl cluster recover plan`"
+        )
     return ""

@@ -46,7 +46,14 @@ EARLY_WORKERS = frozenset(
         VersionGuard,
     )
 )
-EARLY_CALLS = ("Admin/ClusterStatus", "Admin/NodeStatus", "Admin/ListWorkers", "Consensus/", "Operators/WhoAmI")
+EARLY_CALLS = (
+    "Admin/ClusterStatus",
+    "Admin/NodeStatus",
+    "Admin/ListWorkers",
+    "Consensus/",
+    "Operators/WhoAmI",
+    "Operators/IssueOperator",
+)
 """The admin methods, and with a trailing slash the services, that are answered meanwhile."""
 
 

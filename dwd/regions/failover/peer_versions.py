@@ -7,18 +7,22 @@ removed. Every other request fails as retryable, so the changes wait in their ba
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError, Unavailable
+from dwd.base.errors import DwError, Unavailable, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Region
+from dwd.base.releases import THIS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.regions.failover.messages import ActiveVersion, AskActiveVersion, Probe
+from dwd.regions.membership.admission import FENCED
 from dwd.regions.membership.messages import Ballot, Greeting
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Links, R
+from dwd.runtime.concurrency import map_concurrent
 
 OUTDATED = "federation.region_outdated"
 ASK_SECONDS = 2.0
@@ -71,12 +75,30 @@ class VersionedLinks:
         except DwError as error:
             if error.code == UNKNOWN_METHOD:
                 version = 0
+            elif error.code == FENCED:  # it takes only the requests that help this region to return, in every release
+                return False
             elif last is None:
                 raise
             else:
                 return last.is_outdated
         self._remember(region, is_outdated=version < OLDEST_SERVED)
         return version < OLDEST_SERVED
+
+    async def require_none_outdated(self, regions: Sequence[Region]) -> None:
+        """Raises VersionRefused if one of the regions answers, and is too old."""
+
+        async def name_if_outdated(region: Region) -> str:
+            with suppress(DwError):
+                if await self.is_outdated(region, self._clock.monotonic() + ASK_SECONDS):
+                    return region.name
+            return ""
+
+        if names := [name for name in await map_concurrent(regions, name_if_outdated) if name]:
+            raise VersionRefused(
+                "release.skipped",
+                f"region {names[0]} has not finalized release 1.5, so dwd {THIS} could not replicate with it",
+                hint="run the earlier release here until every region is finalized at 1.5, or stop all regions first",
+            )
 
     def _remember(self, region: Region, *, is_outdated: bool) -> None:
         seconds = OUTDATED_SECONDS if is_outdated else SUPPORTED_SECONDS

@@ -25,6 +25,8 @@ JOIN_METHODS = (APPLY, *(f"/{SERVICE}/Application{suffix}" for suffix in ("", "W
 """The methods with which a cluster may ask to join. Release 1.5 uses the others, and is told to upgrade."""
 CERTIFICATES_KEPT_MAX = 4_096
 
+FENCED = "federation.fenced"
+
 
 class RegionAdmission:
     """Admits nodes of other regions, and callers with a join token that this cluster issued.
@@ -77,7 +79,7 @@ def require_admitted(region: Region, epoch: int, audience: Audience) -> Region:
         )
     if epoch < region.epoch and audience < Audience.STALE:
         raise Unavailable(
-            "federation.fenced",
+            FENCED,
             f"region {region.name} was failed over, and has not been notified yet",
             hint="wait a few seconds, then run `dwctl region list`",
         )

@@ -13,15 +13,6 @@ from dwd.meta.core.query import StaleQuery
 
 VERSION = gates.AUDIT_LOG
 """The version that the control Raft group must have reached before the audit group can be created."""
-RENEWAL_VERSION = gates.AUDIT_RENEWAL
-"""The version that the control group must have reached before these features can be used:
-
-* rotating the key that signs the audit log;
-* starting a new audit log after all replicas of the old one were lost;
-* archiving records in a new folder after such a restart, or after a cluster recovery.
-
-From this version on, all nodes support them.
-"""
 FOUNDED_KIND = "trail-group"
 """The kind of the record, stored in the control Raft group, that marks the audit group as created.
 

@@ -12,6 +12,7 @@ from dwd.regions.failover.core.health_matrix import Health
 from dwd.regions.failover.messages import AskActiveVersion, Probe
 from dwd.regions.failover.peer_versions import OUTDATED, SUPPORTED_SECONDS, VersionedLinks
 from dwd.regions.membership import enrolment
+from dwd.regions.membership.admission import FENCED
 from dwd.regions.membership.messages import Application
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from tests.support.fakes.meta_nodes import soon
@@ -112,3 +113,20 @@ async def test_outdated_cluster_neither_joins_nor_admits(pair, monkeypatch):
     meta.view.federation.return_value = None
     with pytest.raises(SafetyRefused, match="inviting region has not finalized"):
         await replace(own, meta=meta).join("t", (), deadline=soon())
+
+
+async def test_first_start_is_refused_beside_an_outdated_region(pair):
+    with pytest.raises(VersionRefused, match="region us has not finalized"):
+        await pair.links.require_none_outdated([pair.us.region])
+    pair.version, pair.now = FINALIZED_1_5, 5.0
+    await pair.links.require_none_outdated([pair.us.region])
+
+
+async def test_fenced_region_still_sends_what_its_peer_accepts(pair):
+    def fence(_source, _target, request):
+        if isinstance(request, AskActiveVersion):
+            raise PermissionDenied(FENCED, "this region was failed over")
+        return request
+
+    pair.wires.meddle = fence
+    assert (await pair.ask(AskKeyStates())).keys == ()
