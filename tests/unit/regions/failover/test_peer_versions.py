@@ -103,7 +103,7 @@ async def test_outdated_cluster_neither_joins_nor_admits(pair, monkeypatch):
     application = Application(
         cluster="f" * 32, endpoints=("ap:1",), authorities=authorities, has_buckets=False, version=FINALIZED_1_4
     )
-    with pytest.raises(SafetyRefused, match="joining cluster has not finalized"):
+    with pytest.raises(SafetyRefused, match="joining cluster runs a release before"):
         await own.admit("token", application)
     monkeypatch.setattr(
         enrolment, "send_join_request", AsyncMock(side_effect=PermissionDenied("federation.method", ""))
@@ -111,7 +111,7 @@ async def test_outdated_cluster_neither_joins_nor_admits(pair, monkeypatch):
     monkeypatch.setattr(enrolment, "decode_token", Mock())
     meta = Mock(wraps=pair.eu.meta)
     meta.view.federation.return_value = None
-    with pytest.raises(SafetyRefused, match="inviting region has not finalized"):
+    with pytest.raises(SafetyRefused, match="inviting region runs a release before"):
         await replace(own, meta=meta).join("t", (), deadline=soon())
 
 
