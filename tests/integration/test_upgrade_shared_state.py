@@ -1,4 +1,4 @@
-"""The directory and revoked keys last through a rolling upgrade and its rollback, beside a region that stays behind."""
+"""Clients, the directory and revoked keys last through an upgrade and its rollback, beside a region that stays."""
 
 import json
 from types import SimpleNamespace
@@ -11,7 +11,16 @@ from perf.upgrade.wheels import TAGGED, THIS
 from tests.support.daemons.directories import BASE, LOOKUP, LOOKUP_WORD, group, group_dn, person, person_dn, run_slapd
 from tests.support.daemons.harness import until
 from tests.support.daemons.ldap_site import Site
-from tests.support.daemons.upgrading import AT_ONCE, obeying_switch, require_tag
+from tests.support.daemons.upgrading import (
+    AT_ONCE,
+    SPARSE_RATE,
+    TAGGED_VERSION,
+    await_requests,
+    obeying_switch,
+    require_no_failure,
+    require_tag,
+    versions,
+)
 
 pytestmark = pytest.mark.campaign
 
@@ -80,13 +89,22 @@ def test_directory_and_revocations_hold_in_both_regions_at_every_step(tmp_path):
 
         change_and_check()
         eu.await_whole()
-        for step in (("start", THIS, *AT_ONCE), ("finalize", "--yes")):
-            eu.ask("upgrade", *step)
-            assert "_ldap" not in [user["name"] for user in eu.ask("user", "list")["users"]]
+        with eu.traffic(SPARSE_RATE) as traffic:
+            await_requests(traffic, 10)
+            for step in (("start", THIS, *AT_ONCE), ("finalize", "--yes")):
+                eu.ask("upgrade", *step)
+                assert set(eu.releases().values()) == {THIS}
+                assert "_ldap" not in [user["name"] for user in eu.ask("user", "list")["users"]]
+                change_and_check()
+            eu.ask("upgrade", "rollback", "--yes")
+            assert (set(eu.releases().values()), versions(eu)) == ({TAGGED}, {TAGGED_VERSION})
             change_and_check()
-        eu.ask("upgrade", "rollback", "--yes")
-        assert set(eu.releases().values()) == {TAGGED}
-        change_and_check()
+            await_requests(traffic, 10)
+        require_no_failure(traffic)
+        assert traffic.read_back()
+        assert traffic.seen.wrong == []
+        eu.ask("geo", "sync", "--wait")
+        eu.ask("geo", "verify")
 
 
 def read_interval(lab):
