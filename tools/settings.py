@@ -50,4 +50,4 @@ def _section(setting: AnySetting) -> Iterator[str]:
     if setting.since:
         yield f"* Needs a cluster that is finalized at {series_for_active_version(setting.since).name} or later."
     if not setting.portable:
-        yield "* Backups do not include it."
+        yield "* A restore does not simply copy it, because it may not suit another cluster."

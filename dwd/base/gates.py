@@ -20,6 +20,7 @@ def _gate(version: int, description: str) -> int:
 
 # Series 2.0
 RESERVATIONS = _gate(23, "One region decides each conditional write.")
+SHARED_AUDIT_LEVELS = _gate(23, "The audit level of a bucket replicates between regions.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

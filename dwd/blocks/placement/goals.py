@@ -27,7 +27,7 @@ GOAL = Setting(
     affects=(
         "Objects must survive the loss of any one failure domain of this kind. The auto profile is chosen "
         "accordingly. A write that does not meet the goal is rejected, unless its bucket allows a fallback. "
-        "Existing objects are converted only if they gain protection."
+        "Existing objects are converted only if they gain protection. A restore sets it if the cluster can meet it."
     ),
     portable=False,
 )

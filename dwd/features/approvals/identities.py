@@ -4,22 +4,14 @@ from __future__ import annotations
 
 from functools import partial
 
-from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json
 from dwd.features.approvals.core.approvers import Identities, Identity
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.view import ControlView
+from dwd.regions.approval_delay import ACTIVATION, Activation
 
-ACTIVATION = "approval.activation"
 _CREDENTIALS = ("operator/", "token/")
-
-
-@frozen
-class Activation:
-    """When a delay last came into force in this region. Changing its length does not count."""
-
-    unix_ms: int = 0
 
 
 def name_caller(view: ControlView, who: str) -> str:

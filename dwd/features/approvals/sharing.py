@@ -11,12 +11,11 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Region, RegionState
 from dwd.base.units import KIB
 from dwd.features.approvals.core.operation import USABLE_MS, Operation
-from dwd.features.approvals.identities import ACTIVATION
 from dwd.features.approvals.messages import ApprovalReceipt, CancelOperation, ShareApprovalDelay, ShareOperation
 from dwd.features.approvals.store import LOCAL, OperationStore, fit_text
 from dwd.features.context import FeatureContext
 from dwd.meta.records import Records
-from dwd.regions.approval_delay import DELAY, DELAY_SECONDS_MAX, PEER_DELAYS, PeerDelay
+from dwd.regions.approval_delay import ACTIVATION, DELAY, DELAY_SECONDS_MAX, PEER_DELAYS, PeerDelay
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask
 from dwd.runtime.concurrency import fan_out
 from dwd.runtime.worker import UNTIL_CHANGE, Progress

@@ -13,12 +13,11 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.escaping import escape_invisible
 from dwd.features.approvals.core.operation import Operation, State
-from dwd.features.approvals.identities import ACTIVATION, Activation
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Kept, Records, retry_on_conflict
-from dwd.regions.approval_delay import read_delay_seconds
+from dwd.regions.approval_delay import Activation, note_activation
 
 OPERATIONS, LOCAL = "approval.operation", "local"
 RECORDS_MAX = 200
@@ -104,11 +103,8 @@ class OperationStore:
 
     async def prepare_activation(self) -> None:
         """Notes the time, unless a delay is in force already. Call it before storing a delay."""
-        context = self._context
         await self.refresh()
-        if not read_delay_seconds(self._view):
-            records = Records(ACTIVATION, Activation, meta=context.meta, clock=context.clock)
-            await records.put("last", Activation(unix_ms=context.clock.unix_ms()))
+        await note_activation(self._context.meta, self._context.clock)
 
     async def compute_fingerprint(self, content: bytes) -> str:
         context = self._context

@@ -10,6 +10,7 @@ from dwd.features.audit.recording.hook.levels import OBJECTS
 from dwd.features.audit.retention.settings import SETTINGS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.points import SQL_TABLES
+from dwd.meta.core.control.state import Part
 from dwd.meta.view import WATCHED
 
 FEATURE = Feature(
@@ -48,6 +49,12 @@ FEATURE = Feature(
         WorkerSpec("audit.roots", "dwd.features.audit.wiring:workers"),
         WorkerSpec("audit.seal", "dwd.features.audit.retention.wiring:workers"),
         WorkerSpec("audit.anchor", "dwd.features.audit.retention.anchors.wiring:workers", has_records("audit.anchor")),
+        WorkerSpec(
+            "audit.levels",
+            "dwd.features.audit.shared_levels:workers",
+            when=lambda context: context.meta.view.federation() is not None,
+            wakes_on=frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.RECORDS, Part.REGIONS}),
+        ),
         WorkerSpec("siem.courier", "dwd.features.audit.siem.wiring:workers", has_records("siem.sink")),
     ),
     settings=(OBJECTS, *SETTINGS),

@@ -31,6 +31,7 @@ KINDS = (
                 "a new audit log was started: the old segments are in the bucket dwd-audit-*; renew any hold on it",
             ),
             "audit.shortage": DERIVED,
+            "audit.compared_level": DERIVED,
             **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _OWN_LOG),
         },
     ),

@@ -32,8 +32,10 @@ from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.jobs import RESULT_CHARACTERS_MAX
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
 from dwd.meta.records import zero_padded_name
+from dwd.regions.approval_delay import DELAY, note_activation
 
 KIND = "backup.take_over"
 STEPS = CONNECT, CLAIM, RESUME = ("connect to other servers", "take the repository over", "resume backups")
@@ -79,7 +81,7 @@ class TakeOverKind:
             else f"become the writer of repository {repo} (under its original name) "
             "and of the other restored repositories",
             (
-                "restore remotes, lifecycle rules, notifications and access logs "
+                "restore remotes, lifecycle rules, notifications, access logs and any approval delay "
                 f"as of {format_stamp_time(restored.recovered)}"
             ),
             f"run each backup policy, and resume what is paused: {held}",
@@ -123,11 +125,25 @@ class TakeOverKind:
     async def _connect(self, job: RunningJob) -> None:
         repo = job.arguments["repo"]
         source = await self._sources.open(await self._find_restoration(repo), {"repo": repo, "connect": "true"})
-        for command in Settings(source).plan_connections(await source.control()):
+        control = await source.control()
+        await self._restore_approval_delay(job, dict(control.local_settings).get(DELAY.name, ""))
+        for command in Settings(source).plan_connections(control):
             with suppress(AlreadyExists):
                 await job.control(command)
         for record in await records.list_paused_records(self._dr, Resumed.ON_CONNECT):
             await records.resume_paused_record(self._dr, job, record)
+
+    async def _restore_approval_delay(self, job: RunningJob, saved: str) -> None:
+        """Sets the saved delay, unless this cluster has a longer one. From now on it can delete the backups.
+
+        The restore itself leaves the delay out, because its only operator could then add no second one.
+        """
+        dr = self._dr
+        await dr.meta.refresh_view(deadline=dr.deadline())
+        if saved and (DELAY.parse(saved) or 0) > (DELAY.effective_value(dr.meta.view.topology()) or 0):
+            await note_activation(dr.meta, dr.clock)
+            edit = SettingEdit(key=DELAY.name, value=saved)
+            await job.control(ChangeSettings(edits=(edit,), by="restore", reason="took over from the old cluster"))
 
     async def _take_over_repository(self, job: RunningJob) -> None:
         """Takes over the repository, and registers it under the name that the saved policies use.

@@ -118,6 +118,7 @@ KINDS = (
     Kind(
         name="bucket_settings",
         title="Cluster settings of one bucket",
+        note="The audit level is replicated. A survival goal is restored if the cluster can meet it.",
         stored_with="settings",
         handler="dwd.api.admin.kinds.settings:BucketSettingHandler",
         after=("buckets", "canaries"),

@@ -29,6 +29,7 @@ from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records
+from dwd.regions.approval_delay import DELAY
 
 PENDING = PENDING_RESTORES
 PREFIX = "restore: "
@@ -168,4 +169,7 @@ def _list_tasks(source: Source, control: SavedControl) -> Iterator[str]:
             "copy of a repository also looks complete"
         )
     for key, value in control.local_settings:
-        yield f"setting {key} was {value}, which may not suit this cluster: see `dwctl settings set`"
+        if key == DELAY.name:
+            yield f"add your other operators before the take-over, which sets {key} to {DELAY.format_stored(value)}"
+        elif source.dr.meta.view.topology().setting(key) != value:
+            yield f"setting {key} was {value}, which may not suit this cluster: see `dwctl settings set`"

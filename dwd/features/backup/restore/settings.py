@@ -25,6 +25,7 @@ from dwd.base.replication import REPLICATION, SEEDED
 from dwd.base.settings.keys import Level, Scope
 from dwd.base.settings.kinds import SWITCH
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.goals import GOAL, with_goal
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import FRAMEWORKS
@@ -109,11 +110,18 @@ class Settings:
             yield from () if self._spec.drill else self._restore_tokens(control)
         if self._spec.drill:
             self.notes.append("a drill does not restore access keys, tokens, access rules or frameworks")
+        yield from self._restore_buckets(control)
+        yield from self._restore_remotes(control)
+
+    def _restore_buckets(self, control: SavedControl) -> Iterator[ControlCommand]:
         known = {user.name for user in control.users} if self.restores_accounts else set()
+        configured: dict[str, SavedBucket] = {}
         for bucket in control.buckets:
             name = self._spec.bucket_for(bucket.name)
             row = self._view.bucket(name)
             if bucket.created > self._source.earlier.settled or (row is None and self._spec.scope.bucket):
+                if self.may_configure(row):
+                    configured[name] = bucket
                 yield from self.bucket(bucket, owner_known=bucket.owner in known)
             elif row is None:
                 self.notes.append(f"bucket {name} was deleted since this restore first started, and stays deleted")
@@ -121,7 +129,42 @@ class Settings:
                 self.require_owner(row, bucket.name, bucket.owner)
                 self._note_left_out(row, bucket)
                 yield from self._restore_documents(name, bucket, ACTING if self._spec.connect else ())
-        yield from self._restore_remotes(control)
+        yield from () if self._spec.drill else self._restore_goals(dict(control.local_settings), configured)
+
+    def _restore_goals(self, saved: Mapping[str, str], buckets: Mapping[str, SavedBucket]) -> Iterator[ControlCommand]:
+        """Restores the survival goals that this cluster can meet. Any other goal would make it reject writes.
+
+        `buckets` are those that the restore configures, by their names in this cluster.
+        """
+        stored = self._view.topology()
+        inheriting = {Policy(profile=DEFAULT_PROFILE.effective_value(stored))}
+        for policy, names in self._view.buckets_by_policy().items():
+            if any(name not in buckets for name in names):
+                inheriting.add(policy)
+        for name, bucket in buckets.items():
+            policy, value = self._choose_fitting(bucket.policy), saved.get(GOAL.key(bucket=bucket.name))
+            if value:
+                yield from self._restore_goal(GOAL.key(bucket=name), value, [policy])
+            if not (value and self._can_store(with_goal(policy, GOAL.parse(value)))):
+                inheriting.add(policy)
+        if self.restores_accounts and (value := saved.get(GOAL.name)):
+            yield from self._restore_goal(GOAL.name, value, inheriting)
+
+    def _restore_goal(self, key: str, value: str, policies: Iterable[Policy]) -> Iterator[ControlCommand]:
+        if all(self._can_store(with_goal(policy, GOAL.parse(value))) for policy in policies):
+            yield from self._plan_settings_change([SettingEdit(key=key, value=value)])
+        else:
+            self.notes.append(f"{key}={value} is LEFT OUT, because this cluster cannot meet it; add nodes, then set it")
+
+    def _choose_fitting(self, policy: Policy) -> Policy:
+        return policy if self._can_store(policy) else replace(policy, profile=AUTO)
+
+    def _can_store(self, policy: Policy) -> bool:
+        try:
+            self._dr.objects.blocks.validate(policy)
+        except InvalidArgument:
+            return False
+        return True
 
     def _keep_meaning_of_policies(self, control: SavedControl) -> Iterator[ControlCommand]:
         """Lets an empty cluster stand in for MinIO if the saved one did. Raises SafetyRefused."""
@@ -332,10 +375,7 @@ class Settings:
 
     def _fit_profile(self, policy: Policy, what: str) -> str:
         """Returns the policy's redundancy profile, or the `auto` profile if this cluster has too few devices."""
-        try:
-            if policy.profile not in {"", AUTO}:
-                self._dr.objects.blocks.validate(policy)
-        except InvalidArgument:
+        if policy.profile not in {"", AUTO} and not self._can_store(policy):
             self.notes.append(f"{what} falls back to profile {AUTO}: {policy.profile} does not fit this cluster")
             return AUTO
         return policy.profile

@@ -19,7 +19,7 @@ OBJECTS = Setting(
     affects=(
         "Which object access the audit log records: none, writes and deletions, or all. `strict` records all "
         "access and rejects requests whose records cannot be made durable. HIPAA, PCI-DSS and the data classes "
-        "PHI and PCI force `strict`, regardless of this setting."
+        "PHI and PCI force `strict`, regardless of this setting. A bucket's own level replicates to the other regions."
     ),
 )
 
