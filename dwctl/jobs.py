@@ -139,7 +139,7 @@ def start_job(
     )
 
 
-def drop_empty(**arguments: str) -> dict[str, str]:
+def drop_empty(**arguments: str | None) -> dict[str, str]:
     """Returns the arguments of a job without those that were left empty."""
     return {name: value for name, value in arguments.items() if value}
 

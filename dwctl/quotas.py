@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import Output, print_stderr
+from dwctl.gaps import incomplete_error
+from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 
@@ -18,10 +18,11 @@ if TYPE_CHECKING:
 
 HolderArgument = Annotated[str, typer.Argument(help="Name of the bucket or user.")]
 BytesOption = Annotated[
-    str, typer.Option("--bytes", help="Size limit, like 500GiB. Counts all versions, but not incomplete uploads.")
+    str,
+    typer.Option("--bytes", help="Size limit, like 500GiB, or 0 for none. Counts all versions, but no open uploads."),
 ]
 ObjectsOption = Annotated[
-    int | None, typer.Option("--objects", min=0, help="Maximum number of objects. Counts all versions.")
+    int | None, typer.Option("--objects", min=0, help="Maximum number of objects, or 0 for none. Counts all versions.")
 ]
 AllRegionsFlag = Annotated[
     bool, typer.Option("--all-regions", help="Use the federation-wide quota, which counts each object once.")
@@ -42,37 +43,29 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         none: NoneFlag = False,
         all_regions: AllRegionsFlag = False,
     ) -> None:
-        """Shows the quota, or replaces it if a limit or --none is given. A limit that is omitted is then removed."""
-        if none and (size or objects):
+        """Shows the quota, or changes the limits that are given."""
+        has_limit = bool(size) or objects is not None
+        if none and has_limit:
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
-        question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
-        if none or size or objects:
+        if none or has_limit:
             request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
                 name=name,
-                bytes=parse_bytes(size) if size else 0,
+                bytes=parse_bytes(size) if size else None,
                 objects=objects,
                 all_regions=all_regions,
             )
-            is_complete = none or (size and objects is not None)
-            dropped = "" if is_complete else _fetch_limit_option(client, question, "objects" if size else "bytes")
             info = client.change(client.lifecycle.SetQuota, request)
-            if dropped:
-                print_stderr(f"warning: the omitted limit was removed; to keep it, add {dropped}\n")
         else:
+            question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
             info = client.ask(client.lifecycle.ShowQuota, question)
         scope = "across all regions" if all_regions else "in this cluster"
         sink.print_result(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
         if info.uncounted_buckets:
-            sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
-
-
-def _fetch_limit_option(client: Client, question: lifecycle_pb2.ShowQuotaRequest, name: str) -> str:
-    """Returns the option that sets a current limit, if any. It serves only a warning, so a failure is ignored."""
-    with suppress(DwError):
-        if limit := getattr(client.ask(client.lifecycle.ShowQuota, question), name):
-            return f"--{name}={limit}"
-    return ""
+            gap = f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}"
+            if not (none or has_limit):
+                raise incomplete_error(gap, "see `dwctl region health`, then retry")
+            sink.note(gap)
 
 
 def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo:

@@ -159,12 +159,12 @@ class Claim:
     def __init__(self, site, region):
         source = site.shape.source
         checked = site.dwctl(f"failover readiness {source} --check --json", region)
-        assert checked.code in {0, 1}, checked
-        self.is_ready, self.findings = checked.code == 0, checked.json["findings"]
+        assert checked.code in {0, 1, 5}, checked
+        self.is_ready, self.findings = checked.json["ready"], checked.json["findings"]
         self.outcomes = {bucket["bucket"]: bucket["outcome"] for bucket in checked.json["losses"][0]["buckets"]}
         self.what_if = site.dwctl(f"what-if --region {source} --json", region).json["verdict"]["outcome"]
         listed = site.dwctl("geo lag plain --list --json", source)
-        self.lacking = None if listed.code else {json.loads(line)["key"] for line in listed.out.splitlines()}
+        self.lacking = None if listed.code > 1 else {json.loads(line)["key"] for line in listed.out.splitlines()}
 
     def __str__(self):
         return f"{'ready' if self.is_ready else 'not ready'}, what-if {self.what_if}, {self.outcomes}"

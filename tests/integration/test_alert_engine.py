@@ -117,7 +117,7 @@ def test_pager_hears_of_a_killed_leader_and_of_a_lost_quorum_and_of_their_ends(
         second = cluster.leader("control")
         cluster.act("kill", second)
         until("the quorum is paged", lambda: incidents(pager, "ControlQuorumLost"), seconds=PAGED_SECONDS)
-        listed = alert(cluster, "list")
+        listed = cluster.dwctl("alert", "list").exits(5).json
         assert (listed["stale"], listed["alerts"][0]["rule"]) == (True, "ControlQuorumLost")
         cluster.act("kill", *(set(cluster.names) - {first, second}))
         cluster.start_all(cluster.names)

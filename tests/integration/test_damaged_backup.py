@@ -51,7 +51,7 @@ def test_cluster_is_ready_and_names_what_it_lacks(make_cluster: Callable[..., Cl
         ]
         assert f"dwctl backup missing {job}" in new.dwctl("status").out
         assert new.dwctl("backup", "proof", job).good().json["proof"]["damaged_files"] == [f"packs/{pack.name}"]
-        (entry,) = map(json.loads, new.dwctl("backup", "missing", job).good().out.splitlines())
+        (entry,) = map(json.loads, new.dwctl("backup", "missing", job).exits(1).out.splitlines())
         s3 = client_at(keys, made["s3"]["endpoint"])
         listed = {row["Key"] for row in s3.list_objects_v2(Bucket="photos")["Contents"]}
         assert (objects.keys() - listed, entry["version"]) == ({entry["key"]}, "null")

@@ -63,10 +63,10 @@ def test_corrupt_pages_of_a_single_disk_are_found_and_the_runbook_repairs_them(t
             corrupt(store.disks[0], store.written[name])
         store.start()
 
-        unread = run("dwctl.main", "heal", "damaged", env=store.node.env).good()
+        unread = run("dwctl.main", "heal", "damaged", env=store.node.env).exits(0, 1)
         assert f"checked {len(store.written)} versions" in unread.err
         assert "pass --pages" in unread.err
-        read = run("dwctl.main", "heal", "damaged", "--pages", env=store.node.env).good()
+        read = run("dwctl.main", "heal", "damaged", "--pages", env=store.node.env).exits(1)
         assert "verified their fragments; those of absent nodes were not checked" in read.err
         listed = store.list_damaged("--pages")
         assert {member, parts, newer} < listed == store.find_failing_reads()
@@ -127,7 +127,7 @@ def test_lost_object_that_has_come_back_from_the_trash_is_restored_with_overwrit
         dwctl("trash", "restore", "files", "report", "--yes").good()
         delete_volumes(store)
         assert store.find_failing_reads() == {name}
-        (listed := tmp_path / "damaged.jsonl").write_text(dwctl("heal", "damaged").good().out)
+        (listed := tmp_path / "damaged.jsonl").write_text(dwctl("heal", "damaged").exits(1).out)
         restore = ("restore", "vault", selection, *([str(listed)] if selection == "--only" else []), "--yes")
         job = json.loads(dwctl(*restore).err)["error"]["fields"]["job"]
         assert "the same size and ETag under this key; --overwrite" in dwctl("backup", "missing", job).out
@@ -209,7 +209,7 @@ def test_lost_objects_in_the_trash_are_named_until_they_are_purged(tmp_path):
         assert "the trash holds lost blocks in 3 entries" in ran.err
         assert not ran.out
         assert dwctl("heal", "damaged", "--trash", "--pages").code == Exit.USAGE
-        ran = dwctl("heal", "damaged", "--trash").good()
+        ran = dwctl("heal", "damaged", "--trash").exits(1)
         entries = [json.loads(line) for line in ran.out.splitlines()]
         assert {(entry["bucket"], entry["key"]) for entry in entries} == lost
         assert json.loads(ran.err)["summary"]["checked"] == len(lost | sound)
@@ -239,7 +239,7 @@ def test_list_of_missing_versions_is_restored_from_another_repository(tmp_path):
         dwctl("backup", "repo", "attach", "offsite", str(copy), "--identity", str(tmp_path / "key")).good()
 
         def list_missing():
-            return run("dwctl.main", "backup", "missing", job, "--json", env=env).good().out
+            return run("dwctl.main", "backup", "missing", job, "--json", env=env).exits(1).out
 
         lines = list_missing().splitlines(keepends=True)
         assert len(lines) == len(store.written)
@@ -272,10 +272,10 @@ def test_blocks_that_a_tier_has_lost_differ_from_a_tier_that_is_down(tmp_path):
             store.back_up()
             smaller = min(far.list_objects_v2(Bucket="cold")["Contents"], key=lambda entry: entry["Size"])
             far.delete_object(Bucket="cold", Key=smaller["Key"])
-            assert read_states(dwctl("heal", "damaged").good()) == {"gone": "lost"}
+            assert read_states(dwctl("heal", "damaged").exits(1)) == {"gone": "lost"}
             dwctl("restore", "vault", "--damaged", "--yes").good()
             assert store.s3.get_object(Bucket="files", Key="gone")["Body"].read() == content("gone", 200_000)
-        assert read_states(dwctl("heal", "damaged").good())["kept"] == "unavailable"
+        assert read_states(dwctl("heal", "damaged").exits(1))["kept"] == "unavailable"
 
 
 def test_node_that_is_down_loses_nothing_until_it_is_removed(make_cluster):
@@ -285,17 +285,17 @@ def test_node_that_is_down_loses_nothing_until_it_is_removed(make_cluster):
     for number in range(24):
         s3.put_object(Bucket="files", Key=str(number), Body=content(str(number), 20_000))
     cluster.wait_healthy()
-    supposed = read_states(cluster.dwctl("heal", "damaged", "--node", "n3").good())
+    supposed = read_states(cluster.dwctl("heal", "damaged", "--node", "n3").exits(1))
     assert 0 < len(supposed) < 24
     assert set(supposed.values()) == {"lost"}
 
     cluster.act("kill", "n3")
-    assert read_states(until("it is listed", lambda: cluster.dwctl("heal", "damaged").good())) == dict.fromkeys(
+    assert read_states(until("it is listed", lambda: cluster.dwctl("heal", "damaged").exits(1))) == dict.fromkeys(
         supposed, "unavailable"
     )
     cluster.dwctl("wait", "node/n3=down").good()
     cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
-    assert read_states(cluster.dwctl("heal", "damaged").good()) == supposed
+    assert read_states(cluster.dwctl("heal", "damaged").exits(1)) == supposed
 
 
 def test_keys_under_a_framework_are_listed_only_for_admins(make_cluster, tmp_path):

@@ -127,7 +127,9 @@ def faulty(tmp_path: Path) -> Iterator[Faulty]:
 @pytest.mark.campaign
 def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tmp_path: Path) -> None:
     def bundle(name: str, *options: str) -> tuple[dict[str, Any], dict[str, str]]:
-        return faulty.dwctl("debug", "bundle", str(tmp_path / name), *options).good().json, files_of(tmp_path / name)
+        return faulty.dwctl("debug", "bundle", str(tmp_path / name), *options).exits(0, 5).json, files_of(
+            tmp_path / name
+        )
 
     text, secret = planted_secrets()["API token"]
     faulty.dwctl("bucket", "create", "photos").good()
@@ -139,7 +141,7 @@ def test_diagnosis_goes_on_when_nodes_are_cut_off_hang_or_die(faulty: Faulty, tm
     n1, n2, n3 = (faulty.node(name)["id"] for name in faulty.names)
     faulty.obey(cut=[[n2, n3]])
     until("the cut is found", lambda: "n2: can reach n3 only through n1" in faults(faulty).get("broken-link", ""))
-    links = {node["node"]: node["links"] for node in faulty.dwctl("node", "links").good().json["nodes"]}
+    links = {node["node"]: node["links"] for node in faulty.dwctl("node", "links").exits(1).json["nodes"]}
     assert [(one["to"], one["state"], one["via"]) for one in links["n2"]] == [
         ("n1", "direct", ""),
         ("n3", "indirect", "n1"),

@@ -87,7 +87,7 @@ def test_death_of_a_leader_is_one_story_while_a_clock_is_a_day_ahead(tmp_path: P
         assert rest(cluster, "n3", token, "events?limit=1000")["events"][: len(whole)] == whole
 
         cluster.act("kill", "n2", "n3")
-        alone = cluster.dwctl("events", "--since", "1h").good().json
+        alone = cluster.dwctl("events", "--since", "1h").exits(5).json
         assert (alone["stale"], alone["events"][0]) == (True, whole[0])
     finally:
         cluster.down()

@@ -17,7 +17,7 @@ def in_both_shards(*names):
 
 
 def list_lacking(world):
-    lines = world.dwctl("eu", "geo", "lag", BUCKET, "--list").good().out.splitlines()
+    lines = world.dwctl("eu", "geo", "lag", BUCKET, "--list").exits(0, 1).out.splitlines()
     return [json.loads(line) for line in lines]
 
 

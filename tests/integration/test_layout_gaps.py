@@ -48,7 +48,7 @@ def test_layouts_retire_around_lost_blocks_whose_objects_can_still_be_changed(tm
         until("only the lost blocks keep a layout", lambda: len(list_live_epochs(store)) == 2, seconds=120)
         oldest, newest = list_live_epochs(store)
         assert oldest == kept <= newest - 3
-        (listed := tmp_path / "damaged.jsonl").write_text(dwctl("heal", "damaged").good().out)
+        (listed := tmp_path / "damaged.jsonl").write_text(dwctl("heal", "damaged").exits(1).out)
         lost = [json.loads(line)["key"] for line in listed.read_text().splitlines()]
         assert set(lost) == {key for _, key, _ in store.find_failing_reads()} != set()
 

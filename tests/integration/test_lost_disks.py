@@ -43,7 +43,7 @@ def test_lists_before_and_after_a_loss_are_the_failing_reads(tmp_path, seed):
         store.destroy_disks(disks)
         if rng.random() < 0.5:
             store.replace_failed_disks()
-        ran = store.node.dwctl("heal", "damaged").good()
+        ran = store.node.dwctl("heal", "damaged").exits(0, 1)
         lines = [json.loads(line) for line in ran.out.splitlines()]
         after = {(line["bucket"], line["key"], line["version"]) for line in lines}
         assert before == after == store.find_failing_reads()

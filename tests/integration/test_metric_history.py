@@ -14,7 +14,7 @@ from tests.support.daemons.harness import Cluster, running, until
 
 
 def by_node(cluster: Cluster, metric: str, *words: str) -> dict[str, float]:
-    (result,) = cluster.dwctl("metrics", "query", metric, "--by", "node", *words).good().json["results"]
+    (result,) = cluster.dwctl("metrics", "query", metric, "--by", "node", *words).exits(0, 5).json["results"]
     return {series["labels"]["node"]: series["points"][-1]["value"] for series in result["series"]}
 
 
@@ -46,7 +46,7 @@ def test_history_outlives_a_kill_a_full_disk_a_wrong_clock_and_a_frozen_node(tmp
 
         counted(1)
         cluster.act("kill", "n3")
-        assert cluster.dwctl("metrics", "query", "process.memory").good().json["unreachable"] == ["n3"]
+        assert cluster.dwctl("metrics", "query", "process.memory").exits(5).json["unreachable"] == ["n3"]
         cluster.begin("n3")
         cluster.wait_healthy()
         counted(2)

@@ -363,7 +363,7 @@ def test_finish_through_another_remote_ends_the_mirror_and_force_names_what_diff
     assert ran.code == 1, ran.err
     forced = ran.json
     assert forced["buckets"]["forced"].startswith("1 version differs: 'own'")
-    listed = sides.node.dwctl("bucket", "compare", forced["incomplete"]["forced"]).good().json
+    listed = sides.node.dwctl("bucket", "compare", forced["incomplete"]["forced"]).exits(1).json
     assert (listed["bucket"], listed["key"], listed["version"], listed["state"]) == ("forced", "own", "null", "extra")
     repeated = sides.migrate(*finish)
     assert (repeated.code, repeated.json["incomplete"]) == (1, forced["incomplete"])

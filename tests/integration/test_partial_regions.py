@@ -78,7 +78,7 @@ def test_an_operator_merges_two_buckets_and_the_region_that_then_leaves_drops_it
                 s3.create_bucket(Bucket=BUCKET)
                 s3.put_bucket_tagging(Bucket=BUCKET, Tagging={"TagSet": [{"Key": "made-in", "Value": name}]})
                 s3.put_object(Bucket=BUCKET, Key=name, Body=content(name, PART))
-        until("eu knows of the clash", lambda: world.dwctl("eu", "region", "accounts").good().json["buckets"])
+        until("eu knows of the clash", lambda: world.dwctl("eu", "region", "accounts").exits(0, 1).json["buckets"])
         assert "merge-bucket" in world.dwctl("eu", "failover", "region", "eu", "--to", "us", "--dry-run").err
         merged = world.dwctl("eu", "region", "merge-bucket", BUCKET, "--yes").good().json["merged"]
         assert [(one["made_in"], one["differences"]) for one in merged] == [("us", ["tagging"])]

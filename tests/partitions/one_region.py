@@ -135,7 +135,7 @@ async def _hold(name: str, hosts: list[Host], history: History, keys: Keys, bega
 
 def _leader_first(hosts: list[Host]) -> list[Host]:
     def direct():
-        nodes = hosts[0].dwctl("node", "links").good().json["nodes"]
+        nodes = hosts[0].dwctl("node", "links").exits(0, 1).json["nodes"]
         return [link["state"] for node in nodes for link in node["links"]] == ["direct"] * 20
 
     until("all links are direct", direct)

@@ -8,6 +8,7 @@ import typer
 
 from dwctl.commands.blocks import heal_damaged
 from dwctl.credentials import now_unix_ms
+from dwctl.gaps import require_responses
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
@@ -88,8 +89,7 @@ def list_(
     request = client.heal_pb.ListRepairsRequest(state=state, cause=cause, bucket=bucket, block=block, limit=limit)
     reply = client.ask(client.healing.ListRepairs, request, seconds=STATUS_SECONDS)
     sink.table(heal_page.repairs_table(reply, {n.id: n.name for n in known}), as_document(reply))
-    if reply.unreachable:
-        sink.note(f"no response from: {', '.join(reply.unreachable)}")
+    require_responses(reply.unreachable)
 
 
 app.command(epilog=heal_damaged.EXAMPLE)(heal_damaged.damaged)
@@ -109,8 +109,8 @@ def retry(
         parked = {entry.block: f"{entry.bucket}/{entry.key}" for entry in fetch_heal_status(client).parked}
         block = resolve_id_prefix(block, parked, what="block", see="dwctl heal status")
     reply = client.change(client.healing.RetryRepairs, client.heal_pb.RetryRepairsRequest(block=block))
-    missing = f"; no response from: {', '.join(reply.unreachable)}" if reply.unreachable else ""
-    sink.print_result(as_document(reply), f"retrying {counted(reply.retried, 'block')}{missing}")
+    sink.print_result(as_document(reply), f"retrying {counted(reply.retried, 'block')}")
+    require_responses(reply.unreachable)
 
 
 @app.command(epilog="Example: dwctl heal pace 50MiB; dwctl heal pace auto --objective 15")

@@ -12,10 +12,12 @@ import typer
 from dwctl import forms
 from dwctl.buckets import iter_buckets
 from dwctl.commands.cluster.what_if import DeviceOption, MetadataDiskOption, NodeOption, RackOption, ZoneOption
+from dwctl.gaps import reserve_exit_for_findings
 from dwctl.key_lists import print_key_list
 from dwctl.output import DOCUMENTS, Output, print_stderr
 from dwctl.session import Client
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.exits import Exit
 from dwd.base.units import counted, format_bytes, join_first_few
 
 if TYPE_CHECKING:
@@ -50,7 +52,8 @@ def damaged(
 ) -> None:
     """List the object versions that cannot be read, or could not if the named devices or nodes were lost.
 
-    A file or pipe gets JSON lines, for `dwctl restore --only`. The list is complete only if the exit code is 0.
+    A file or pipe gets JSON lines, for `dwctl restore --only`. Exits 1 if there is damage. A higher exit code means
+    that the list is incomplete.
     """
     if region:
         hint = "run `dwctl geo lag BUCKET --list` in that region"
@@ -70,8 +73,18 @@ def damaged(
         racks=rack or (),
         zones=zone or (),
     )
+    with reserve_exit_for_findings(sink):
+        counts = _print_versions(client, sink, request, bucket, is_supposed=is_supposed)
+    if any(counts[state] for state in STATES):
+        raise typer.Exit(Exit.FAILED)
+
+
+def _print_versions(
+    client: Client, sink: Output, request: heal_pb2.ListDamagedRequest, bucket: str, *, is_supposed: bool
+) -> Counter[str]:
+    """Prints the list and its summary, and returns the counts. Raises DwError if the list is incomplete."""
     listing, lines = _Listing(client, request), sink if sys.stdout.isatty() else Output(as_json=True)
-    for name in [bucket] if bucket else _list_buckets(client, of_trash=trash):
+    for name in [bucket] if bucket else _list_buckets(client, of_trash=request.trash):
         try:
             request.bucket = name
             print_key_list(lines, listing.read_page, lambda each: f"{each.state:<12}  {_name_version(each)}")
@@ -81,12 +94,13 @@ def damaged(
                 raise
             if isinstance(error, PermissionDenied):
                 listing.add_gap(error, f"cannot check {name}: {error.message}")
-    if not (bucket or trash or is_supposed or listing.gaps or any(listing.counts[state] for state in STATES)):
+    if not (bucket or request.trash or is_supposed or listing.gaps or any(listing.counts[state] for state in STATES)):
         listing.notes |= dict.fromkeys(_describe_holders(client))
     _print_summary(sink, listing, is_supposed=is_supposed)
     if first := listing.first_error:
         message = f"THE LIST IS INCOMPLETE: {join_first_few(listing.gaps, 3)}"
         raise type(first)("heal.list_incomplete", message, hint=first.hint)
+    return listing.counts
 
 
 class _Listing:

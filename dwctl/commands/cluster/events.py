@@ -9,6 +9,7 @@ import typer
 
 from dwctl import live_view
 from dwctl.credentials import now_unix_ms
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output
 from dwctl.session import GROUP_MAX, STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -80,7 +81,7 @@ def events(
     if reply.more:
         sink.note("earlier events are not shown; use --since or --limit")
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)
 
 
 def events_table(found: Iterable[events_pb2.Event]) -> Table:
@@ -179,4 +180,4 @@ def _show_causes_and_effects(client: Client, event: str, sink: Output) -> None:
         lines += ["  and more"] if reply.more_effects else []
     sink.print_result(as_document(reply), "\n".join(lines))
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)

@@ -15,6 +15,7 @@ import typer
 from dwctl.files import convert_file_errors
 from dwctl.invocation import Form
 from dwctl.jobs import ForcibleJobFlags, drop_empty, follow_job, prepare_job_arguments, run_job, start_job
+from dwctl.kept_options import drop_default
 from dwctl.output import Output, confirm, print_exact
 from dwctl.plans import PLAN_SECONDS, format_plan
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
@@ -28,9 +29,10 @@ from dwd.base.user_files import read_bytes, read_keys
 
 app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
+WINDOW_DEFAULT, CANARY_DEFAULT = "2h", "10s"
 ScenarioArgument = Annotated[str, typer.Argument(help="Scenario name from `dwctl drill list`.")]
-RepoOption = Annotated[str, typer.Option(help="The repository to restore from; required if there are several.")]
-PolicyOption = Annotated[str, typer.Option(help="The policy whose backups are restored.")]
+RepoOption = Annotated[str | None, typer.Option(help="The repository to restore from; required if there are several.")]
+PolicyOption = Annotated[str | None, typer.Option(help="The policy whose backups are restored.")]
 OutOption = Annotated[
     list[Path] | None, typer.Option("--out", help="Write the signed report to a .json, .html or .pdf file; repeatable.")
 ]
@@ -54,20 +56,23 @@ class Conditions:
     """The options that set a drill's target, recovery objectives and timeout."""
 
     node: Annotated[
-        str,
+        str | None,
         typer.Option(
             help="node-loss: drain this REAL node instead of killing a scratch node. array-rebuild: the node to sample."
         ),
-    ] = ""
+    ] = None
     region: Annotated[
-        str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")
-    ] = ""
-    rto: Annotated[str, typer.Option(help="Maximum recovery time for the drill to pass, such as 15m.")] = ""
-    rpo: Annotated[str, typer.Option(help="Maximum window of lost writes for the drill to pass, such as 30s.")] = ""
-    timeout: Annotated[str, typer.Option(help="Abort the drill after this time, such as 2h.")] = ""
+        str | None, typer.Option(help="region-failover: move the clients of this REAL region here and back.")
+    ] = None
+    rto: Annotated[str | None, typer.Option(help="Maximum recovery time for the drill to pass, such as 15m.")] = None
+    rpo: Annotated[
+        str | None, typer.Option(help="Maximum window of lost writes for the drill to pass, such as 30s.")
+    ] = None
+    timeout: Annotated[str | None, typer.Option(help="Abort the drill after this time, such as 2h.")] = None
     sample: Annotated[
-        str, typer.Option(help="Restore only a random sample of the backup, such as 50GiB or 1%, and project the RTO.")
-    ] = ""
+        str | None,
+        typer.Option(help="Restore only a random sample of the backup, such as 50GiB or 1%, and project the RTO."),
+    ] = None
 
 
 @app.command("list", epilog="Example: dwctl drill list")
@@ -110,8 +115,8 @@ def run(
     sink: Output,
     flags: ForcibleJobFlags,
     scenario: ScenarioArgument,
-    repo: RepoOption = "",
-    policy: PolicyOption = "",
+    repo: RepoOption = None,
+    policy: PolicyOption = None,
     at: Annotated[
         str, typer.Option(help="point-in-time: the time to restore; default: the latest archived time.")
     ] = "",
@@ -161,19 +166,33 @@ def schedule(
     sink: Output,
     scenario: ScenarioArgument,
     cron: Annotated[str, typer.Argument(help="daily, weekly, monthly, a five-field cron expression, or off.")],
-    zone: Annotated[str, typer.Option(help="The time zone.")] = "UTC",
-    window: Annotated[str, typer.Option(help="Skip a run that cannot start within this time.")] = "2h",
-    repo: RepoOption = "",
-    policy: PolicyOption = "",
+    zone: Annotated[str | None, typer.Option(help="The time zone.", callback=drop_default)] = "UTC",
+    window: Annotated[
+        str | None, typer.Option(help="Skip a run that cannot start within this time.", callback=drop_default)
+    ] = WINDOW_DEFAULT,
+    repo: RepoOption = None,
+    policy: PolicyOption = None,
     conditions: Conditions = Conditions(),
     yes: YesFlag = False,
 ) -> None:
-    """Run a drill on a schedule. The safety checks are repeated before each run."""
-    arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, **asdict(conditions))
-    arguments = prepare_job_arguments(KIND, arguments, sink)
-    request = client.drills_pb.ScheduleDrillRequest(scenario=scenario, zone=zone, arguments=arguments)
+    """Run a drill on a schedule. The safety checks are repeated before each run.
+
+    Omitted options keep their values. An empty value clears one.
+    """
+    options = {"scenario": scenario, "repo": repo, "policy": policy, **asdict(conditions)}
+    given = {name: value for name, value in options.items() if value is not None}
+    seconds = _parse_capped_duration(WINDOW_DEFAULT if window is None else window)
+    listing = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest())
+    old = (
+        next((each.schedule for each in listing.scenarios if each.name == scenario), None)
+        or client.drills_pb.ScheduleDrillRequest()
+    )
+    arguments = prepare_job_arguments(KIND, drop_empty(**{**old.arguments, **given}), sink)
+    request = client.drills_pb.ScheduleDrillRequest(
+        scenario=scenario, zone=old.zone if zone is None else zone, arguments=arguments
+    )
     if cron != "off":
-        request.cron, request.window_seconds = cron, _parse_capped_duration(window)
+        request.cron, request.window_seconds = cron, old.window_seconds if window is None and old.cron else seconds
         _confirm_plan(client, sink, arguments, "run this drill unattended?", yes=yes, force=False)
     reply = client.change(client.drills.ScheduleDrill, request)
     text = f"runs next at {format_utc(reply.due_unix_ms)}" if reply.cron else "is not scheduled"
@@ -267,16 +286,22 @@ def canary(
     sink: Output,
     switch: Annotated[Switch, typer.Argument(help="on or off.")],
     every: Annotated[
-        str, typer.Option(help="Interval between writes. This is also the precision of the measured RPO.")
-    ] = "10s",
+        str | None,
+        typer.Option(
+            help="Interval between writes. This is also the precision of the measured RPO.", callback=drop_default
+        ),
+    ] = CANARY_DEFAULT,
 ) -> None:
     """Turn canary writes on or off.
 
     Objects with known content are written continuously to the bucket dwd-canary, and are used to verify restores.
     """
-    request = client.drills_pb.SetCanariesRequest(
-        every_seconds=_parse_capped_duration(every) if switch is Switch.ON else 0
-    )
+    seconds = _parse_capped_duration(CANARY_DEFAULT if every is None else every) if switch is Switch.ON else 0
+    if seconds and every is None:
+        seconds = (
+            client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest()).canaries.every_seconds or seconds
+        )
+    request = client.drills_pb.SetCanariesRequest(every_seconds=seconds)
     status = as_document(client.change(client.drills.SetCanaries, request))
     sink.print_result(status, _describe_canaries(status))
 

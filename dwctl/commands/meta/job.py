@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import cut_list_error
 from dwctl.jobs import ForcibleJobFlags, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
@@ -61,6 +62,8 @@ def list_(
     sink.table(table("jobs", columns, rows), as_document(reply))
     if not reply.jobs and not everything:
         sink.note("no matching active jobs; run `dwctl job list --all` to include finished jobs")
+    if reply.more and not everything:
+        raise cut_list_error("active jobs", "raise --limit, or filter with --kind")
     if reply.more:
         sink.note("more jobs exist; raise --limit")
 

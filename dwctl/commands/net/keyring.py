@@ -10,6 +10,7 @@ from dwctl.cmdline.values import CompressionOption, compression_name, parse_comp
 from dwctl.commands.objects.oidc import read_public_keys
 from dwctl.files import convert_file_errors
 from dwctl.jobs import WaitFirstJobFlags, run_job
+from dwctl.kept_options import drop_default
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
@@ -81,18 +82,29 @@ def vault(
     secret_file: Annotated[
         str, typer.Option(help="File with a token, or with the secret ID of --role-id; - reads standard input.")
     ],
-    role_id: Annotated[str, typer.Option(help="Log in with this AppRole.")] = "",
-    namespace: Annotated[str, typer.Option(help="The Vault namespace.")] = "",
+    role_id: Annotated[str | None, typer.Option(help="Log in with this AppRole.")] = None,
+    namespace: Annotated[str | None, typer.Option(help="The Vault namespace.")] = None,
     ca_file: Annotated[str | None, typer.Option(help="The CA of Vault's certificate, in PEM.")] = None,
-    cache: Annotated[str, typer.Option(help="How long nodes may use the key without asking Vault.")] = "5m",
-    auth_mount: Annotated[str, typer.Option(help="Where AppRole is mounted, if not at approle.")] = "",
+    cache: Annotated[
+        str | None, typer.Option(help="How long nodes may use the key without asking Vault.", callback=drop_default)
+    ] = "5m",
+    auth_mount: Annotated[str | None, typer.Option(help="Where AppRole is mounted, if not at approle.")] = None,
 ) -> None:
-    """Keep a named key in Vault: create it there, move it there, or update its credentials."""
+    """Keep a named key in Vault: create it there, move it there, or update its credentials.
+
+    Omitted options keep their values. An empty value clears one.
+    """
     request = client.keys_pb.PutVaultKeyRequest(
-        name=name, endpoint=address, key=key, role_id=role_id, namespace=namespace, authority=read_public_keys(ca_file)
+        name=name,
+        endpoint=address,
+        key=key,
+        role_id=role_id,
+        namespace=namespace,
+        authority=ca_file and read_public_keys(ca_file),
+        auth_mount=auth_mount,
     )
-    request.auth_mount = auth_mount
-    request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
+    if cache is not None:
+        request.cache_seconds = min(max(1, int(parse_duration(cache))), 2**31)
     with convert_file_errors(secret_file):
         request.secret = read_secret(secret_file)
     existing_keys = client.ask(client.keys.KeyringStatus, client.keys_pb.KeyringStatusRequest()).named_keys

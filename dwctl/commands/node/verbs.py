@@ -12,6 +12,7 @@ from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document, cluster_status
 from dwctl.tables import Column, format_utc, table
+from dwd.base.exits import Exit
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, format_duration, natural_sort_key
 
@@ -81,7 +82,8 @@ def show(client: Client, sink: Output, node: NodeArgument) -> None:
 def links(client: Client, sink: Output) -> None:
     """Test connectivity between nodes.
 
-    Each link is direct, indirect through a third node, limited to small packets, or unreachable.
+    Each link is direct, indirect through a third node, limited to small packets, or unreachable. Exits 1 unless all
+    are direct.
     """
     reply = client.ask(client.diagnosis.ShowLinks, client.diagnosis_pb.ShowLinksRequest())
 
@@ -92,6 +94,8 @@ def links(client: Client, sink: Output) -> None:
     states = ("direct", "indirect", "small-packets", "unreachable")
     rows = ((node.node, *(format_peers(node, state) for state in states), node.error or "-") for node in reply.nodes)
     sink.table(table("nodes", ("from", *states, "error"), rows), as_document(reply))
+    if any(node.error or any(link.state != "direct" for link in node.links) for node in reply.nodes):
+        raise typer.Exit(Exit.FAILED)
 
 
 def _describe_administrative_state(node: admin_pb2.NodeInfo) -> str:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from dwctl.gaps import require_responses
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
@@ -25,7 +26,8 @@ def list_(
     """List the background workers on every node."""
     with admin(context) as client:
         nodes = client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes
-        workers = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).workers)
+        reply = client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest())
+    workers, silent = list(reply.workers), list(reply.unreachable)
     names = {n.id: n.name for n in nodes}
     if node is not None:
         by_name = {name: node_id for node_id, name in names.items()}
@@ -34,6 +36,7 @@ def list_(
         except NotFound as error:
             raise NotFound("dwctl.no_such_node", error.message, hint=error.hint) from None
         workers = [w for w in workers if w.node == chosen]
+        silent = [name for name in silent if name == names[chosen]]
     columns = (
         "node",
         "worker",
@@ -50,13 +53,15 @@ def list_(
         key=lambda row: (natural_sort_key(row[0]), row[1]),
     )
     sink.table(table("workers", columns, rows), {"workers": [as_document(w) for w in workers]})
+    require_responses(silent)
 
 
 @app.command(epilog="Example: dwctl worker gateways")
 def gateways(client: Client, sink: Output) -> None:
     """List each node's S3 gateway worker processes."""
     names = {n.id: n.name for n in client.ask(client.stub.ClusterStatus, client.pb.ClusterStatusRequest()).nodes}
-    workers = list(client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest()).gateway_workers)
+    reply = client.ask(client.stub.ListWorkers, client.pb.ListWorkersRequest())
+    workers = list(reply.gateway_workers)
     workers.sort(key=lambda w: (natural_sort_key(names.get(w.node, w.node)), w.number))
     columns = (
         "node",
@@ -82,6 +87,7 @@ def gateways(client: Client, sink: Output) -> None:
         for w in workers
     ]
     sink.table(table("gateway workers", columns, rows), {"gateway_workers": [as_document(w) for w in workers]})
+    require_responses(reply.unreachable)
 
 
 @app.command("set", epilog="Example: dwctl worker set blocks.gc --pause --node n2")

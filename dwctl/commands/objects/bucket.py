@@ -31,13 +31,13 @@ app.add_typer(bucket_survive.app)
 EncryptionOption = Annotated[
     str, typer.Option(help="Encrypt stored data: on or off; default: the cluster's setting (see `dwctl keyring`).")
 ]
-NamedKeyOption = Annotated[str, typer.Option(help="Encrypt with this key from `dwctl keyring list`.")]
+NamedKeyOption = Annotated[str | None, typer.Option(help="A key from `dwctl keyring list`, or empty for none.")]
 LockOption = Annotated[
     str,
     typer.Option(
         "--object-lock",
         "--lock",
-        help="Enable object lock permanently: on, or a default retention like governance:30d or compliance:7y.",
+        help="Enable object lock for good: on, a default retention (governance:30d, compliance:7y), or no-retention.",
     ),
 ]
 RulesOption = Annotated[str, typer.Option(metavar="FILE", help="Rules in the AWS CLI's JSON, YAML or XML, or none.")]
@@ -58,7 +58,7 @@ def create(
     ] = False,
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
-    named_key: NamedKeyOption = "",
+    named_key: NamedKeyOption = None,
 ) -> None:
     """Create a bucket."""
     request = client.pb.CreateBucketRequest(
@@ -140,7 +140,7 @@ def set_(
     name: NameArgument,
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
-    named_key: NamedKeyOption = "",
+    named_key: NamedKeyOption = None,
     audit: Annotated[
         str,
         typer.Option(
@@ -164,7 +164,7 @@ def set_(
     """
     files = {"lifecycle": lifecycle, "cors": cors, "policy": policy}
     sets_storage, sets_documents = (
-        any((compression, encryption, named_key)),
+        bool(compression or encryption) or named_key is not None,
         any((versioning, object_lock, *files.values())),
     )
     if len(list(filter(None, (audit, owner, sets_storage or sets_documents)))) != 1:
@@ -184,7 +184,7 @@ def set_(
     from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents
 
     documents = build_documents(versioning, object_lock, files)
-    check_documents(client, name, documents, allow_public=allow_public)
+    documents = check_documents(client, name, documents, lock=object_lock, allow_public=allow_public)
     stored, text = (
         _set_storage_settings(client, name, compression, encryption, named_key)
         if sets_storage
@@ -215,7 +215,7 @@ def _fetch_storage_settings(client: Client, name: str) -> dict[str, Any]:
 
 
 def _set_storage_settings(
-    client: Client, name: str, compression: str, encryption: str, named_key: str
+    client: Client, name: str, compression: str, encryption: str, named_key: str | None
 ) -> tuple[dict[str, Any], str]:
     request = client.keys_pb.SetBucketAtRestRequest(
         name=name,

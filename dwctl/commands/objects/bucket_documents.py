@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pydantic import ValidationError
 
 from dwctl.session import Client
-from dwd.base.choices import match_spelling
+from dwd.base.choices import match_spelling, parse_boolean
 from dwd.base.cluster_file.problems import explain_errors
 from dwd.base.cluster_file.reader import read_source
 from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning, parse_object_lock
@@ -49,10 +49,18 @@ def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dic
     return documents | {kind: _read_document(kind, source) for kind, source in files.items() if source}
 
 
-def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
-    """Asks the node to validate each document without storing it. Raises InvalidArgument, NotFound or Conflict."""
+def check_documents(
+    client: Client, bucket: str, documents: Mapping[str, str], *, lock: str, allow_public: bool
+) -> dict[str, str]:
+    """Asks the node to validate each document without storing it, and returns those that are to be stored.
+
+    `lock` is the value of --object-lock. Raises InvalidArgument, NotFound or Conflict.
+    """
     messages, service = client.configuration_pb, client.configuration
     stored = client.ask(service.GetBucketConfiguration, messages.GetBucketConfigurationRequest(bucket=bucket))
+    documents = dict(documents)
+    if stored.object_lock and parse_boolean(lock):  # a document without a rule would remove the default retention
+        del documents["object-lock"]
     if stored.object_lock and documents.get("versioning") == format_versioning("suspended"):
         raise Conflict("objects.locked_bucket", "object lock requires versioning", hint="omit --versioning")
     for kind in filter(documents.get, documents):
@@ -63,6 +71,7 @@ def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *
             raise InvalidArgument("bucket.document", f"invalid {kind}: {problem}", hint="correct it, and retry")
         if verdict.public and not allow_public:
             raise InvalidArgument("bucket.document", "the policy makes the bucket public", hint="pass --allow-public")
+    return documents
 
 
 def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
@@ -85,7 +94,7 @@ def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, 
 
 def _build_object_lock_document(text: str) -> str:
     try:
-        return format_object_lock(**parse_object_lock(text))
+        return format_object_lock(**parse_object_lock("on" if text == "no-retention" else text))
     except ValueError as error:
         raise InvalidArgument("dwctl.usage", "invalid --object-lock", hint=str(error)) from None
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects import object_copy, object_versions
+from dwctl.gaps import ROWS_MAX, cut_list_error
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, run_job
 from dwctl.output import Output, confirm, print_bytes
 from dwctl.session import Client, ContextOption, admin, as_document
@@ -24,6 +25,7 @@ from dwd.base.units import counted, format_bytes
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2, placement_pb2
 
+TERMINAL_ENTRIES = 1_000
 app = typer.Typer(no_args_is_help=True)
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]
 KeyArgument = Annotated[str, typer.Argument(help="The object's key.")]
@@ -135,9 +137,13 @@ def list_(
     bucket: BucketArgument,
     prefix: Annotated[str, typer.Option(help="Only keys with this prefix.")] = "",
     delimiter: Annotated[str, typer.Option(help="Group keys by this delimiter, like folders.")] = "",
-    limit: Annotated[int, typer.Option(min=1, help="Maximum number of entries to list.")] = 1_000,
+    limit: Annotated[
+        int | None, typer.Option(min=1, help="List only this many entries; default: all, or 1,000 on a terminal.")
+    ] = None,
 ) -> None:
-    """List objects in key order."""
+    """List objects in key order. Without --limit, it exits 1 after 100,000 entries."""
+    wants_all = limit is None and not sink.on_terminal
+    limit = limit or (ROWS_MAX if wants_all else TERMINAL_ENTRIES)
     objects: list[admin_pb2.Object] = []
     prefixes: list[str] = []
     after, truncated = "", True
@@ -165,6 +171,8 @@ def list_(
             "next_after": after,
         },
     )
+    if truncated and wants_all:
+        raise cut_list_error("objects", "raise --limit, or filter with --prefix")
     if truncated:
         sink.note(f"showing the first {counted(limit, 'entry', 'entries')}; raise --limit to see more")
 

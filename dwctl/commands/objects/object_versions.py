@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import ROWS_MAX, cut_list_error
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
@@ -39,10 +40,15 @@ def versions(
         bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
     )
     page = client.ask(client.browsing.ListObjectVersions, request)
+    while page.next_key and page.next_version != request.after_version and len(page.versions) < ROWS_MAX:
+        request.after_key, request.after_version = page.next_key, page.next_version
+        older = client.ask(client.browsing.ListObjectVersions, request)
+        page.versions.extend(list(older.versions))
+        page.next_key, page.next_version = older.next_key, older.next_version
     columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1), "writer")
     sink.table(table("versions", columns, map(_format_version_row, page.versions)), as_document(page))
     if page.next_key:
-        sink.note(f"to see older versions, pass --after {page.next_version}")
+        raise cut_list_error("versions", f"pass --after {page.next_version}")
 
 
 @app.command(epilog="Example: dwctl object restore photos cat.jpg 019b7a3c52f10000")

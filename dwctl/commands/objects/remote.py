@@ -44,10 +44,16 @@ def add(
     profile: ProfileOption = "",
     access_key: AccessKeyOption = "",
     secret_file: SecretFileOption = None,
-    ca: AuthorityOption = None,
+    ca: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PATH", help="CA certificate (PEM) for the server, if the system does not already trust it."
+        ),
+    ] = None,
     virtual_host: Annotated[
-        bool, typer.Option("--virtual-host", help="Use virtual-hosted-style addressing, as on AWS.")
-    ] = False,
+        bool | None,
+        typer.Option("--virtual-host/--no-virtual-host", help="Use virtual-hosted-style addressing, as on AWS."),
+    ] = None,
     node_environment: Annotated[
         bool,
         typer.Option("--node-environment", help="Do not store credentials: each node reads them from its environment."),
@@ -58,7 +64,8 @@ def add(
 ) -> None:
     """Add a remote S3 server, or update its credentials. They are stored encrypted and are never shown again.
 
-    The endpoint cannot be changed while the remote stores blocks of a storage class.
+    Omitted connection options keep their values, and an empty --ca removes the certificate. The endpoint cannot be
+    changed while the remote stores blocks of a storage class.
     """
     uses_node_keys = node_environment or bool(node_profile)
     if uses_node_keys and (profile or access_key or secret_file or (node_environment and node_profile)):
@@ -71,7 +78,7 @@ def add(
         endpoint=endpoint or (keys.endpoint if keys else ""),
         region=region or (keys.region if keys else ""),
         virtual_host=virtual_host,
-        authority=read_authority(ca),
+        authority=None if ca is None else read_authority(Path(ca) if ca else None),
         source="environment" if node_environment else "profile" if node_profile else "stored",
         profile=node_profile,
         access_key=keys.access_key if keys else "",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import reserve_exit_for_findings
 from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.key_lists import print_key_list
 from dwctl.output import Output
@@ -14,6 +15,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import escape_invisible
+from dwd.base.exits import Exit
 from dwd.base.quantities import parse_duration
 from dwd.base.transfer_locations import get_local_location
 from dwd.base.units import counted, format_bytes, format_duration
@@ -143,8 +145,17 @@ def compare(
 ) -> None:
     """List what an import, copy or mirror has not copied.
 
-    It compares the job's source and target as they are now, and prints each object or version that differs.
+    It compares the job's source and target as they are now, and prints each object or version that differs. Exits 1 if
+    there are any. A higher exit code means that the list is incomplete.
     """
+    with reserve_exit_for_findings(sink):
+        count = _print_differences(client, sink, job)
+    sink.note(counted(count, "difference", commas=True) if count else "source and target were compared, and agree")
+    if count:
+        raise typer.Exit(Exit.FAILED)
+
+
+def _print_differences(client: Client, sink: Output, job: str) -> int:
     info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
     bucket, prefix = get_local_location(info.arguments)
     if not bucket:
@@ -156,8 +167,7 @@ def compare(
         page = client.ask(client.remotes.ListTransferDifferences, request, seconds=PAGE_SECONDS)
         return page.differences, page.next_after
 
-    count = print_key_list(sink, read_page, _describe_difference)
-    sink.note(counted(count, "difference", commas=True) if count else "source and target were compared, and agree")
+    return print_key_list(sink, read_page, _describe_difference)
 
 
 def _describe_difference(entry: remotes_pb2.TransferDifference) -> str:

@@ -13,6 +13,7 @@ import typer
 from dwctl.commands.cluster import failover_local
 from dwctl.commands.cluster.failover_local import ReasonOption
 from dwctl.commands.regions.region_health import health
+from dwctl.gaps import incomplete_error
 from dwctl.jobs import ForcibleJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
@@ -77,7 +78,7 @@ def readiness(
     sink: Output,
     name: Annotated[str, typer.Argument(help="The region that would be lost; default: each.")] = "",
     to: Annotated[str, typer.Option(help="The region that would take over; default: each.")] = "",
-    check: Annotated[bool, typer.Option("--check", help="Exit 1 if there is a warning.")] = False,
+    check: Annotated[bool, typer.Option("--check", help="Exit 1 on a warning, or 5 if the result is old.")] = False,
 ) -> None:
     """Show what a region would lack after a failover, and how to fix it.
 
@@ -97,6 +98,8 @@ def readiness(
     sink.print_result(as_document(report), "\n".join(lines))
     if check and not report.ready:
         raise typer.Exit(Exit.FAILED)
+    if check and not is_fresh:
+        raise incomplete_error("some trials could not be repeated now", "retry later, or raise regions.trial_budget")
 
 
 @app.command(epilog="Example: dwctl failover history --json")

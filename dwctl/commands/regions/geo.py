@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.regions import geo_bucket, geo_conflict
+from dwctl.gaps import cut_list_error, reserve_exit_for_findings
 from dwctl.jobs import JobFlags, run_job
 from dwctl.key_lists import print_key_list
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
@@ -90,13 +91,15 @@ def lag(
 ) -> None:
     """Show replication lag per bucket, or which regions have a key's versions.
 
-    With --list and --json, each change is a JSON line. The list is complete only if the exit code is 0.
+    With --list and --json, each change is a JSON line. --list exits 1 if there are any. A higher exit code means that
+    the list is incomplete.
     """
     if (list_keys and (key or by_shard or not bucket)) or (region and not list_keys):
         message = "--list needs a bucket and takes no key or --by-shard; --region needs --list"
         raise InvalidArgument("geo.selection", message, hint="run `dwctl geo lag BUCKET --list`")
     if list_keys:
-        _print_unreplicated(client, sink, bucket, region)
+        with reserve_exit_for_findings(sink):
+            _print_unreplicated(client, sink, bucket, region)
     elif key:
         changes = client.ask(client.geo.KeyLag, client.geo_pb.GeoSelection(bucket=bucket, key=key))
         _print_result_page(sink, geo_page.changes_table("other region stores the bucket", changes.changes), changes)
@@ -117,12 +120,13 @@ def _print_unreplicated(client: Client, sink: Output, bucket: str, region: str) 
     def describe(change: geo_pb2.GeoChange) -> str:
         return f"{change.region}  {change.kind:<8}  {change.state:<9}  {change.version}  {change.key}"
 
-    if not print_key_list(sink, read_page, describe):
-        peers = ", ".join(page.regions)
-        sink.note(
-            f"every change of {bucket} in {page.source} has been acknowledged by {peers}; "
-            f"to list what {page.source} lacks, run this with the --context of {peers}"
-        )
+    if print_key_list(sink, read_page, describe):
+        raise typer.Exit(Exit.FAILED)
+    peers = ", ".join(page.regions)
+    sink.note(
+        f"every change of {bucket} in {page.source} has been acknowledged by {peers}; "
+        f"to list what {page.source} lacks, run this with the --context of {peers}"
+    )
 
 
 @dead_letters.command("list", epilog="Example: dwctl geo dead-letters list photos --region us")
@@ -322,4 +326,4 @@ def _print_comparisons(sink: Output, reply: geo_pb2.CompareRegionsReply) -> None
 def _print_result_page(sink: Output, rows: Table, reply: geo_pb2.GeoChanges | geo_pb2.GeoLagReply) -> None:
     sink.table(rows, as_document(reply))
     if reply.more:
-        sink.note("more entries exist than are shown")
+        raise cut_list_error("entries", "name a bucket or key, or run `dwctl geo lag BUCKET --list`")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
+from dwctl.gaps import cut_list_error
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
@@ -95,7 +96,7 @@ def list_(
     document = {"conflicts": [as_document(conflict) for conflict in conflicts[:limit]], "more": len(conflicts) > limit}
     sink.table(table("conflicts", columns, rows), document)
     if len(conflicts) > limit:
-        sink.note("more conflicts exist; raise --limit, or filter with --prefix")
+        raise cut_list_error("conflicts", "raise --limit, or filter with --prefix")
 
 
 @app.command(epilog="Example: dwctl geo conflict show photos 2026/index.json")
@@ -297,10 +298,11 @@ def _resolve_conflicts(
     sink.table(table("conflicts", columns, results), document)
     if not results:
         sink.note("no matching open conflicts")
-    if more:
-        sink.note("more conflicts remain; rerun the command, or raise --limit")
     if rejected:
         sink.note(f"{rejected} of {len(results)} were rejected; run `dwctl geo conflict show` to see their status")
+    if more:
+        raise cut_list_error("conflicts", "rerun the command, or raise --limit")
+    if rejected:
         raise typer.Exit(1)
 
 

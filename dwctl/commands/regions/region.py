@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.regions import failover
+from dwctl.gaps import require_responses
 from dwctl.jobs import DryRunFlag, JobFlags, WaitFlag, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.plans import PLAN_SECONDS
@@ -16,6 +17,7 @@ from dwctl.remote_keys import read_option_secret
 from dwctl.session import Client, ContextOption, RegionArgument, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.exits import Exit
 from dwd.base.units import format_duration
 
 if TYPE_CHECKING:
@@ -261,7 +263,10 @@ def resume(client: Client, sink: Output, name: RegionArgument) -> None:
 
 @app.command(epilog="Example: dwctl region accounts")
 def accounts(client: Client, sink: Output) -> None:
-    """Check that all regions have the same users, keys and buckets. Also lists conflicting bucket names."""
+    """Check that all regions have the same users, keys and buckets. Also lists conflicting bucket names.
+
+    Exits 1 if there are differences or conflicts, or 5 if a region does not respond.
+    """
     reply = client.ask(client.regions.ShowAccounts, client.regions_pb.ShowAccountsRequest())
     differing = "some users, keys or buckets are still replicating"
     lines = [
@@ -272,6 +277,9 @@ def accounts(client: Client, sink: Output) -> None:
         *(f"bucket {b.bucket} of region {b.made_in}: {b.reason}" for b in reply.buckets),
     ]
     sink.print_result(as_document(reply), "\n".join(lines) or "no other region shares accounts with this one")
+    require_responses([region.region for region in reply.regions if region.trouble])
+    if reply.buckets or not all(region.equal for region in reply.regions):
+        raise typer.Exit(Exit.FAILED)
 
 
 @app.command("merge-bucket", epilog="Example: dwctl region merge-bucket daily")

@@ -42,14 +42,15 @@ _log = structlog.get_logger("dwd.admin")
 class RemoteSpec:
     """The requested settings of a remote.
 
-    If `endpoint` is empty, an existing remote keeps its endpoint, and a new remote uses AWS.
+    An existing remote keeps its endpoint and region if they are empty here, and the settings that are None. A new
+    remote without an endpoint uses AWS.
     """
 
     name: str
     endpoint: str
     region: str
-    virtual_host: bool
-    authority: bytes
+    virtual_host: bool | None
+    authority: bytes | None
     source: KeySource
     profile: str = ""
     access_key: str = ""
@@ -79,9 +80,9 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     check_remote(spec)
     spec = replace(spec, endpoint=normalize_address(spec.endpoint, spec.access_key) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
-    if existing is not None and not spec.endpoint:
+    if existing is not None:
         spec = _merge_with_existing(spec, existing)
-    elif existing is not None and spec.endpoint != existing.endpoint:
+    if existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
         _ = await require_unused_tiers(context, spec.name)
     origin, _ = _split_address(spec.endpoint and normalize_address(spec.endpoint, spec.access_key))
@@ -93,8 +94,8 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
         name=spec.name,
         endpoint=spec.endpoint,
         region=spec.region or AWS_REGION,
-        virtual_host=spec.virtual_host,
-        authority=spec.authority,
+        virtual_host=bool(spec.virtual_host),
+        authority=spec.authority or b"",
         source=spec.source,
         profile=spec.profile,
         access_key=spec.access_key,
@@ -179,23 +180,20 @@ async def is_redirection(context: AdminContext, spec: RemoteSpec) -> bool:
     if old is None:
         return True  # a restored repository may name it already
     if spec.endpoint:
-        spec = replace(
-            spec, endpoint=normalize_address(spec.endpoint, spec.access_key), region=spec.region or AWS_REGION
-        )
-    else:
-        spec = _merge_with_existing(spec, old)
+        spec = replace(spec, endpoint=normalize_address(spec.endpoint, spec.access_key))
+    spec = _merge_with_existing(spec, old)
     names = ("endpoint", "region", "virtual_host", "authority", "source", "profile", "access_key")
     return any(getattr(spec, name) != getattr(old, name) for name in names)
 
 
 def _merge_with_existing(spec: RemoteSpec, existing: RemoteRow) -> RemoteSpec:
-    """Keeps the existing endpoint, and any connection settings that `spec` leaves empty."""
+    """Keeps the connection settings that `spec` omits."""
     return replace(
         spec,
-        endpoint=existing.endpoint,
+        endpoint=spec.endpoint or existing.endpoint,
         region=spec.region or existing.region,
-        virtual_host=spec.virtual_host or existing.virtual_host,
-        authority=spec.authority or existing.authority,
+        virtual_host=existing.virtual_host if spec.virtual_host is None else spec.virtual_host,
+        authority=existing.authority if spec.authority is None else spec.authority,
     )
 
 
@@ -220,7 +218,7 @@ def check_remote(spec: RemoteSpec) -> None:
             "remote.profile",
             "a profile name is required if, and only if, the credentials come from a profile on the nodes",
         )
-    check_authority(spec.authority)
+    check_authority(spec.authority or b"")
 
 
 def check_authority(authority: bytes) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.ids import DeviceId, JobId, NodeId, hex_id, job_name, parse_hex_id
-from dwd.base.units import counted, format_bytes
+from dwd.base.units import counted, format_bytes, join_first_few
 from dwd.cluster.decommission.device_facts import (
     DEVICE,
     DeviceFleet,
@@ -118,11 +118,18 @@ class ScrubKind:
         return silent
 
     async def verify(self, job: RunningJob) -> None:
-        """Reports the findings again, in case another node took over the job after the last poll."""
+        """Reports the findings again, in case another node took over the job after the last poll.
+
+        Raises DwError scrub.incomplete if the plan skipped devices.
+        """
         wanted, order = _decode_devices(job.plan), f"job-{job.id}"
         progress, topology = await self._fleet.devices(order), self._meta.view.topology()
         if all(_is_scrub_finished(topology, device, progress.get(device)) for device in wanted):
             job.conclude(_summarize(_select_started(progress, wanted, order), len(wanted)))
+        if job.plan.warnings:
+            found = _summarize(_select_started(progress, wanted, order), len(wanted))
+            message = f"the scrub is incomplete: {join_first_few(job.plan.warnings)}; on the others, {found}"
+            raise DwError("scrub.incomplete", message, hint="see `dwctl device list`, then scrub those devices")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Handles cancellation by withdrawing the scrub request from each node that responds."""

@@ -20,6 +20,7 @@ from typing import Any
 from dwd.api.admin import remotes
 from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.operators import get_operator_state, parse_role
+from dwd.api.admin.rpc.remotes import decode_remote_spec
 from dwd.api.admin.settings.changes import parse_edit
 from dwd.api.plugins import registry
 from dwd.api.plugins.access import PREFIX
@@ -294,7 +295,8 @@ def _assess_vault_key(context: FeatureContext, call: Any) -> Threat:
     moves = row is not None
     if row is not None and vault.is_in_vault(row.sealed_key):
         old = vault.open_vault_key(context.keyring(), call.name, row.sealed_key).transit
-        moves = place != (old.address, f"{old.mount}/{old.key}") or call.namespace.strip("/") != old.namespace
+        namespace = call.namespace.strip("/") if call.HasField("namespace") else old.namespace
+        moves = place != (old.address, f"{old.mount}/{old.key}") or namespace != old.namespace
     if not moves:
         return Threat(f"set the Vault of encryption key {call.name}", treatment=URGENT)
     details = f"{_name_host(call.endpoint)} key={call.key!r} namespace={call.namespace!r}"
@@ -318,9 +320,7 @@ async def _assess_job_change(context: FeatureContext, call: Any) -> Threat | Non
 
 
 async def _assess_remote(context: FeatureContext, call: Any) -> Threat:
-    fields = {field.name: getattr(call, field.name) for field in call.DESCRIPTOR.fields}
-    spec = remotes.RemoteSpec(**fields | {"source": remotes.parse_source(call.source)})
-    if await remotes.is_redirection(context, spec):
+    if await remotes.is_redirection(context, decode_remote_spec(call)):
         try:
             await remotes.require_unused_by_features(context, call.name)
         except Conflict:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import asdict
 from typing import Any
 
 import grpc
@@ -99,6 +100,9 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
                 schedule.timetable.cron,
                 schedule.due_unix_ms,
                 schedule.trouble,
+            )
+            message.schedule.CopyFrom(
+                pb.ScheduleDrillRequest(scenario=name, arguments=schedule.arguments, **asdict(schedule.timetable))
             )
         return message
 

@@ -188,7 +188,10 @@ async def add_allowance(
     author: str,
     now_ms: int,
 ) -> Allowance:
-    """Adds the target to the allow-list, replacing any earlier entry. Raises InvalidArgument, Busy."""
+    """Adds the target to the allow-list. Raises InvalidArgument, Busy.
+
+    An entry that is in force keeps its detectors and its end, unless new ones are given.
+    """
     target = _normalize_target(target)
     if not (parse_cidr(target) or target.startswith(_ACCOUNTS) or store.credential(target)):
         raise InvalidArgument(
@@ -202,6 +205,8 @@ async def add_allowance(
     if sum(record.value.is_active(now_ms) for record in listed if record.name != target) >= ALLOWANCES_MAX:
         hint = "remove an entry, or specify a network instead of individual addresses"
         raise Busy("security.allowances", f"the allow-list is limited to {ALLOWANCES_MAX} entries", hint=hint)
+    if old := next((each.value for each in listed if each.name == target and each.value.is_active(now_ms)), None):
+        chosen, until_ms = chosen or old.detectors, until_ms or old.until_ms
     allowance = Allowance(target=target, detectors=chosen, until_ms=until_ms, comment=comment, author=author)
     for record in listed:
         records = store.allow_list_for(record.value)

@@ -86,7 +86,7 @@ class AdminMethods(ABC):
         return self._call('alert_channels', 'AlertChannels', 'AddAlertChannel', {'name': name, 'kind': kind, 'secret': secret, 'secret_url': secret_url, 'endpoint': endpoint, 'eu': eu, 'severities': severities, 'matchers': matchers, 'reports': reports, 'networks': networks, 'authority': authority, 'opsgenie': opsgenie, 'email': email, 'replace': replace}, changing=True)
 
     def add_allowance(self, *, target: str | None = None, detectors: Iterable[str] | None = None, seconds: int | None = None, comment: str | None = None) -> monitor_pb2.Allowance:
-        'Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full).\n\ndetectors: The detectors that the exemption applies to. Empty means all.\n\nseconds: The duration of the exemption, in seconds. 0 means that it never expires.\n\ncomment: The reason for the exemption.'
+        'Exempts a target from attack detection and lockouts. Errors: InvalidArgument, Busy (the list is full).\n\ndetectors: The detectors that it applies to. Empty keeps those of an existing entry, or means all.\n\nseconds: The duration in seconds. 0 keeps the end of an existing entry, or means no end.\n\ncomment: The reason for the exemption.'
         return self._call('monitor', 'Monitor', 'AddAllowance', {'target': target, 'detectors': detectors, 'seconds': seconds, 'comment': comment}, changing=True)
 
     def add_anchor(self, *, name: str | None = None, kind: str | None = None, place: str | None = None, authority: bytes | None = None) -> audit_pb2.AuditAnchor:
@@ -146,7 +146,7 @@ class AdminMethods(ABC):
         return self._call('runbooks', 'Runbooks', 'ApproveRunbookStep', {'job': job, 'step': step, 'text': text, 'negative': negative, 'attempt': attempt}, changing=True)
 
     def assign_key(self, *, id: str | None = None, person: str | None = None, purpose: str | None = None) -> compliance_pb2.KeyHolder:
-        'Assigns an access key or a token to a person. Errors: InvalidArgument, NotFound, Conflict (it is assigned to another person).\n\nid: The ID of an access key or a token.\n\npurpose: The default purpose for requests that do not specify one. Optional.'
+        'Assigns an access key or a token to a person. Errors: InvalidArgument, NotFound, Conflict (it is assigned to another person).\n\nid: The ID of an access key or a token.\n\npurpose: The default purpose for requests that do not specify one. If it is absent, the current one stays.'
         return self._call('compliance', 'Compliance', 'AssignKey', {'id': id, 'person': person, 'purpose': purpose}, changing=True)
 
     def attach_iam_policy(self, *, name: str | None = None, users: Iterable[str] | None = None, groups: Iterable[str] | None = None, roles: Iterable[str] | None = None) -> iam_pb2.IamPolicy:
@@ -1098,7 +1098,7 @@ class AdminMethods(ABC):
         return self._call('runbooks', 'Runbooks', 'PutRunbook', {'name': name, 'source': source}, changing=True)
 
     def put_vault_key(self, *, name: str | None = None, endpoint: str | None = None, key: str | None = None, secret: str | None = None, role_id: str | None = None, namespace: str | None = None, authority: str | None = None, cache_seconds: int | None = None, auth_mount: str | None = None) -> keys_pb2.NamedKey:
-        'Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument, Conflict.\n\nendpoint: The address of Vault or OpenBao, such as https://vault.example.com:8200.\n\nkey: The transit key, as MOUNT/NAME.\n\nsecret: A token, or with `role_id` the secret ID of an AppRole.\n\nauthority: CA certificates in PEM, if the system\'s do not cover Vault.\n\ncache_seconds: How long a process keeps the unwrapped key. 0 means 300.\n\nauth_mount: Where AppRole is mounted. Empty means "approle".'
+        'Creates a named key in Vault, moves an existing one there, or changes how Vault is reached. Errors: InvalidArgument, Conflict.\n\nendpoint: The address of Vault or OpenBao, such as https://vault.example.com:8200.\n\nkey: The transit key, as MOUNT/NAME.\n\nsecret: A token, or with `role_id` the secret ID of an AppRole.\n\nrole_id: If the key is in Vault already, this and the following fields keep their values when they are absent.\n\nauthority: CA certificates in PEM, if the system\'s do not cover Vault.\n\ncache_seconds: How long a process keeps the unwrapped key. 0 means 300.\n\nauth_mount: Where AppRole is mounted. Empty means "approle".'
         return self._call('keys', 'Keys', 'PutVaultKey', {'name': name, 'endpoint': endpoint, 'key': key, 'secret': secret, 'role_id': role_id, 'namespace': namespace, 'authority': authority, 'cache_seconds': cache_seconds, 'auth_mount': auth_mount}, changing=True)
 
     def query_audit(self, *, filter: audit_pb2.AuditFilter | dict[str, Any] | None = None, newest_first: bool | None = None, cursor: int | None = None, limit: int | None = None) -> audit_pb2.AuditPage:
@@ -1266,7 +1266,7 @@ class AdminMethods(ABC):
         return self._call('drills', 'Drills', 'ScheduleDrill', {'scenario': scenario, 'cron': cron, 'zone': zone, 'window_seconds': window_seconds, 'arguments': arguments}, changing=True)
 
     def schedule_upkeep(self, *, name: str | None = None, work: str | None = None, cron: str | None = None, zone: str | None = None) -> repositories_pb2.RepositoryInfo:
-        'Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument.\n\nwork: The task to schedule, with the same values as in UpkeepInfo.\n\ncron: The schedule, as a cron expression. "off" removes the schedule.\n\nzone: The time zone of the schedule. Empty means UTC.'
+        'Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument.\n\nwork: The task to schedule, with the same values as in UpkeepInfo.\n\ncron: The schedule, as a cron expression. "off" removes the schedule.\n\nzone: The time zone of the schedule. Empty keeps the current one, or means UTC for a new schedule.'
         return self._call('repositories', 'Repositories', 'ScheduleUpkeep', {'name': name, 'work': work, 'cron': cron, 'zone': zone}, changing=True)
 
     def seal_audit(self, *, through: int | None = None) -> audit_pb2.SealAuditReply:
@@ -1294,7 +1294,7 @@ class AdminMethods(ABC):
         return self._call('geo', 'Geo', 'SetBandwidth', {'region': region, 'schedule': schedule}, changing=True)
 
     def set_bucket_at_rest(self, *, name: str | None = None, compression: int | None = None, encryption: str | None = None, named_key: str | None = None) -> keys_pb2.BucketAtRest:
-        'Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict (concurrent change).\n\ncompression: The zstd compression level. 0 disables compression.\n\nencryption: One of "off", "on" or "default". Empty means no change.\n\nnamed_key: The named key to encrypt with. Applies only if `encryption` is "on".'
+        'Sets the compression and encryption of a bucket. Errors: InvalidArgument, NotFound (bucket or named key), Conflict (concurrent change).\n\ncompression: The zstd compression level. 0 disables compression.\n\nencryption: One of "off", "on" or "default". Empty means no change.\n\nnamed_key: The named key to encrypt with. Empty means the cluster\'s own key. If it is absent, "on" keeps the bucket\'s key.'
         return self._call('keys', 'Keys', 'SetBucketAtRest', {'name': name, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
     def set_bucket_configuration(self, *, bucket: str | None = None, kind: str | None = None, document: str | None = None, seen_sha256: str | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
@@ -1390,7 +1390,7 @@ class AdminMethods(ABC):
         return self._call('access', 'BucketAccess', 'SetNewBuckets', {'classic': classic}, changing=True)
 
     def set_quota(self, *, holder: str | None = None, name: str | None = None, bytes: int | None = None, objects: int | None = None, all_regions: bool | None = None) -> lifecycle_pb2.QuotaInfo:
-        'Sets a quota. It applies to writes immediately. Errors: NotFound, InvalidArgument.\n\nholder: Either "bucket" or "user".\n\nbytes: The size limit, in bytes. 0 means no limit.\n\nall_regions: If true, sets the federation-wide quota, which applies in addition to this region\'s quota.'
+        'Sets a quota. It applies to writes immediately. Errors: NotFound, InvalidArgument.\n\nholder: Either "bucket" or "user".\n\nbytes: The size limit, in bytes. 0 means no limit. A limit that is absent stays. If both are absent, both are removed.\n\nall_regions: If true, sets the federation-wide quota, which applies in addition to this region\'s quota.'
         return self._call('lifecycle', 'Lifecycle', 'SetQuota', {'holder': holder, 'name': name, 'bytes': bytes, 'objects': objects, 'all_regions': all_regions}, changing=True)
 
     def set_region(self, *, name: str | None = None, endpoints: Iterable[str] | None = None, priority: int | None = None, labels: Iterable[str] | None = None, s3_url: str | None = None, paused: bool | None = None) -> regions_pb2.RegionInfo:
@@ -1398,7 +1398,7 @@ class AdminMethods(ABC):
         return self._call('regions', 'Regions', 'SetRegion', {'name': name, 'endpoints': endpoints, 'priority': priority, 'labels': labels, 's3_url': s3_url, 'paused': paused}, changing=True)
 
     def set_remote(self, *, name: str | None = None, endpoint: str | None = None, region: str | None = None, virtual_host: bool | None = None, authority: bytes | None = None, source: str | None = None, profile: str | None = None, access_key: str | None = None, secret_key: str | None = None, session_token: str | None = None) -> remotes_pb2.RemoteInfo:
-        'Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials. Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the endpoint would change while it stores blocks of a storage class).\n\nendpoint: The S3 endpoint. Empty keeps the current endpoint, or means AWS for a new remote.\n\nregion: The S3 region. Empty keeps the current region if `endpoint` is also empty, and means us-east-1 otherwise.\n\nauthority: CA certificates in PEM format, to use instead of the system\'s trusted CAs.\n\nsource: The source of the credentials: "stored", or the "environment" or "profile" of each node.'
+        'Adds or updates a remote. Without an endpoint, an existing remote keeps its endpoint and gets the new credentials. Errors: InvalidArgument, Busy (too many remotes), Conflict (the version of the control group is too old, or the endpoint would change while it stores blocks of a storage class).\n\nendpoint: The S3 endpoint. Empty keeps the current endpoint, or means AWS for a new remote.\n\nregion: The S3 region. Empty keeps the current region, or means us-east-1 for a new remote.\n\nvirtual_host: If it is absent, the current value stays.\n\nauthority: CA certificates in PEM format, to use instead of the system\'s trusted CAs. If it is absent, the current ones stay.\n\nsource: The source of the credentials: "stored", or the "environment" or "profile" of each node.'
         return self._call('remotes', 'Remotes', 'SetRemote', {'name': name, 'endpoint': endpoint, 'region': region, 'virtual_host': virtual_host, 'authority': authority, 'source': source, 'profile': profile, 'access_key': access_key, 'secret_key': secret_key, 'session_token': session_token}, changing=True)
 
     def set_scrub_period(self, *, days: float | None = None) -> devices_pb2.SetScrubPeriodReply:

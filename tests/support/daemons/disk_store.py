@@ -121,7 +121,7 @@ class DiskStore:
         self.node.dwctl("backup", "run", "all").good()
 
     def list_damaged(self, *options: str) -> set[Name]:
-        lines = map(json.loads, self.node.dwctl("heal", "damaged", *options).good().out.splitlines())
+        lines = map(json.loads, self.node.dwctl("heal", "damaged", *options).exits(0, 1).out.splitlines())
         return {(line["bucket"], line["key"], line["version"]) for line in lines}
 
     def list_latest(self) -> set[Name]:

@@ -57,7 +57,10 @@ class Ran:
         return found
 
     def good(self) -> Ran:
-        assert self.code == 0, f"exit {self.code}\n{self.out}\n{self.err}"
+        return self.exits(0)
+
+    def exits(self, *codes: int) -> Ran:
+        assert self.code in codes, f"exit {self.code}\n{self.out}\n{self.err}"
         return self
 
 

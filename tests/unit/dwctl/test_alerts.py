@@ -79,7 +79,7 @@ ANSWERS = {
 )
 def test_verb_asks_what_its_line_says(dwctl: Dwctl, node: Any, line: str, method: str, request_: object) -> None:
     node.answers.update(ANSWERS)
-    assert (dwctl("alert", *line.split()).code, node.asked) == (0, [(method, request_)])
+    assert (dwctl("alert", *line.split()).code, node.asked[-1]) == (0, (method, request_))
     assert node.changed == ([] if method.startswith("List") else [method])
 
 

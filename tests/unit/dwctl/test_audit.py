@@ -156,7 +156,7 @@ def test_status_key_hold_and_anchors(dwctl: Dwctl, node: Node, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("stale", [False, True])
-def test_export_warns_when_the_trail_has_no_quorum(dwctl: Dwctl, node: Node, *, stale: bool) -> None:
+def test_export_fails_when_the_trail_has_no_quorum(dwctl: Dwctl, node: Node, *, stale: bool) -> None:
     node.answers["ExportAudit"] = [pb.AuditPiece(data=b"a", stale=stale)]
     ran = dwctl("audit", "export", "-")
-    assert (ran.code, ran.out, "no quorum" in ran.err) == (0, "a", stale)
+    assert (ran.code, ran.out, "no quorum" in ran.err) == (5 if stale else 0, "a", stale)

@@ -116,7 +116,7 @@ def test_bundle_holds_no_planted_secret_unless_asked_to(dwctl: Dwctl, node: Node
 def test_bundle_lists_what_is_missing_when_pieces_fail(dwctl: Dwctl, node: Node, tmp_path: Path) -> None:
     node.answers["GetPiece"] = DeadlineExceeded("t.late", "it hangs")
     ran, files = bundled(dwctl, node, tmp_path / "a", "--node", "n2")
-    assert (ran.code, "status.txt" in files) == (0, True)
+    assert (ran.code, "status.txt" in files) == (5, True)
     assert {"name": "nodes/n2/log.jsonl", "why": "it hangs"} in json.loads(files["manifest.json"])["missing"]
     assert ("  nodes/n2/stacks.txt: it hangs\n" in files["README.txt"], "nodes/n1" in files["README.txt"]) == (
         True,

@@ -2,23 +2,84 @@
 
 import pytest
 
-from dwd.pb.admin.v1 import ldap_pb2, lifecycle_pb2
+from dwd.base.errors import Unavailable
+from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, bucket_configuration_pb2, drills_pb2, jobs_pb2, keys_pb2, ldap_pb2
 
 
 @pytest.mark.parametrize(
-    ("options", "limits", "dropped"),
+    ("line", "method", "fields"),
     [
-        ("--bytes=1KiB", (1024, 0), "--objects=7"),
-        ("--objects=2", (0, 2), "--bytes=5"),
-        ("--bytes=1KiB --objects=0", (1024, 0), ""),
-        ("--none", (0, 0), ""),
+        ("user quota ann --bytes=1KiB", "SetQuota", {"holder": "user", "bytes": 1024}),
+        ("user quota ann --objects=0", "SetQuota", {"holder": "user", "objects": 0}),
+        ("user quota ann --none", "SetQuota", {"holder": "user"}),
+        ("bucket set ann --encryption=on", "SetBucketAtRest", {"encryption": "on"}),
+        ("bucket set ann --named-key=", "SetBucketAtRest", {"named_key": ""}),
+        ("remote add ann --node-environment", "SetRemote", {"source": "environment"}),
+        (
+            "remote add ann --node-environment --ca= --no-virtual-host",
+            "SetRemote",
+            {"source": "environment", "authority": b"", "virtual_host": False},
+        ),
+        ("backup repo schedule ann prune daily", "ScheduleUpkeep", {"work": "prune", "cron": "daily"}),
     ],
 )
-def test_quota_drops_an_omitted_limit_and_warns(dwctl, node, options, limits, dropped):
-    node.answers["ShowQuota"] = node.answers["SetQuota"] = lifecycle_pb2.QuotaInfo(bytes=5, objects=7)
-    assert dwctl("user", "quota", "ann", *options.split()).err.partition("add ")[2].strip() == dropped
-    request = node.asked[-1][1]
-    assert (request.bytes, request.objects) == limits
+def test_request_has_only_the_options_that_were_given(dwctl, node, line, method, fields):
+    node.keys, node.keys_pb = node, keys_pb2
+    node.answers[method] = Unavailable("test.end", "the request is all that counts")
+    dwctl(*line.split())
+    assert {field.name: value for field, value in node.asked[-1][1].ListFields()} == {"name": "ann", **fields}
+
+
+@pytest.mark.parametrize(
+    ("option", "is_locked", "kinds"),
+    [
+        ("on", True, ["versioning"]),
+        ("on", False, ["versioning", "object-lock"]),
+        ("no-retention", True, ["versioning", "object-lock"]),
+    ],
+)
+def test_turning_object_lock_on_again_keeps_the_default_retention(dwctl, node, option, is_locked, kinds):
+    node.configuration, node.configuration_pb, node.keys_pb = node, bucket_configuration_pb2, keys_pb2
+    stored = bucket_configuration_pb2.BucketConfigurationInfo(object_lock=is_locked)
+    node.answers |= {"GetBucketConfiguration": stored, "SetBucketConfiguration": stored}
+    node.answers |= {"CheckDocument": bucket_configuration_pb2.CheckDocumentReply(), "GetBucket": admin_pb2.Bucket()}
+    assert dwctl("bucket", "set", "ledger", "--object-lock", option).code == 0
+    assert [request.kind for method, request in node.asked if method == "SetBucketConfiguration"] == kinds
+
+
+@pytest.mark.parametrize(
+    ("option", "change"),
+    [
+        ("--remind=0s", {"remind_seconds": 0}),
+        ("--match=", {"matchers": []}),
+        ("--step=pager", {"steps": [{"channels": ["pager"]}]}),
+    ],
+)
+def test_escalation_policy_changes_only_in_what_is_given(dwctl, node, option, change):
+    old = {
+        "name": "urgent",
+        "matchers": ["node=n1"],
+        "steps": [{"channels": ["chat"]}],
+        "remind_seconds": 60,
+        "group_by": ["node"],
+    }
+    node.answers["ListEscalations"] = alerts_pb2.ListEscalationsReply(escalations=[old])
+    node.answers["SetEscalation"] = alerts_pb2.EscalationInfo()
+    assert dwctl("alert", "escalation", "set", "urgent", option).code == 0
+    assert node.asked[-1][1] == alerts_pb2.EscalationInfo(**old | change)
+
+
+def test_drill_schedule_and_canaries_change_only_in_what_is_given(dwctl, node):
+    kept = {"scenario": "full-restore", "repo": "vault"}
+    old = {"scenario": "full-restore", "cron": "daily", "zone": "Europe/Berlin", "window_seconds": 60}
+    scenario = {"name": "full-restore", "schedule": old | {"arguments": kept | {"rto": "1h"}}}
+    node.answers["ListDrills"] = drills_pb2.ListDrillsReply(scenarios=[scenario], canaries={"every_seconds": 3})
+    node.answers |= {"PlanJob": jobs_pb2.JobPlanInfo(), "ScheduleDrill": drills_pb2.DrillScenario()}
+    node.answers["SetCanaries"] = drills_pb2.CanaryInfo()
+    assert dwctl("drill", "schedule", "full-restore", "weekly", "--rto=", "--yes").code == 0
+    assert node.asked[-1][1] == drills_pb2.ScheduleDrillRequest(**old | {"cron": "weekly", "arguments": kept})
+    assert dwctl("drill", "canary", "on").code == 0
+    assert node.asked[-1][1].every_seconds == 3
 
 
 @pytest.mark.parametrize(("option", "seconds"), [("--user-filter=", 5), ("--sync-every=60s", 60)])

@@ -111,7 +111,8 @@ def test_merge_and_move_name_their_jobs(dwctl: Dwctl, node: Node) -> None:
 @pytest.mark.parametrize(
     ("words", "wishes"),
     [
-        (("set", "moderate"), [("shards.mode", "moderate"), ("shards.dry_run", "")]),
+        (("set", "moderate"), [("shards.mode", "moderate")]),
+        (("set", "moderate", "--no-advise"), [("shards.mode", "moderate"), ("shards.dry_run", "")]),
         (("set", "moderate", "--advise"), [("shards.mode", "moderate"), ("shards.dry_run", "on")]),
         (("pause",), [("shards.paused", "on")]),
         (("resume",), [("shards.paused", "")]),

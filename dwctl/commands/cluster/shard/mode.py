@@ -35,12 +35,14 @@ def set_(
     sink: Output,
     mode: Annotated[str, typer.Argument(help=MODES)],
     advise: Annotated[
-        bool, typer.Option("--advise", help="Record decisions in `dwctl shard history` without starting jobs.")
-    ] = False,
+        bool | None,
+        typer.Option("--advise/--no-advise", help="Record decisions in `dwctl shard history` without starting jobs."),
+    ] = None,
     dry_run: DryRunFlag = False,
 ) -> None:
     """Set the sharding mode. It takes effect in the next measurement window."""
-    _apply_settings(client, sink, {"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run)
+    advice = {} if advise is None else {"shards.dry_run": "on" if advise else None}
+    _apply_settings(client, sink, {"shards.mode": mode, **advice}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode pause")

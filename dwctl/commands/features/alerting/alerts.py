@@ -10,6 +10,7 @@ import typer
 from dwctl.commands.features.alerting.channels import NOBODY_IS_TOLD
 from dwctl.commands.features.alerting.outbox import STALE, deliveries_table
 from dwctl.credentials import now_unix_ms
+from dwctl.gaps import cut_list_error, incomplete_error
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -38,14 +39,14 @@ def list_(client: Client, sink: Output, matchers: MatchersArgument = None) -> No
     """List unresolved alerts, most severe first."""
     reply = client.ask(client.alerts.ListAlerts, client.alerts_pb.ListAlertsRequest(matchers=matchers))
     sink.table(alerts_table(reply.alerts), as_document(reply))
-    if reply.more:
-        sink.note("more alerts exist; filter with a matcher, such as rule=NodeDown")
     if not reply.channels:
         sink.note(NOBODY_IS_TOLD)
     if reply.dead_letters:
         sink.note(f"{counted(reply.dead_letters, 'message')} could not be delivered; see `dwctl alert outbox list`")
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)
+    if reply.more:
+        raise cut_list_error("alerts", "filter with a matcher, such as rule=NodeDown")
 
 
 @app.command(epilog="Example: dwctl alert show a17")
@@ -64,7 +65,7 @@ def show(
     else:
         sink.print_result(as_document(reply), "\n".join(lines))
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)
 
 
 @app.command(epilog="Example: dwctl alert ack a17 --comment 'disk is ordered'")

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dwctl.kept_options import drop_default
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
@@ -16,6 +17,7 @@ from dwd.base.units import format_duration
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import alerts_pb2
 
+REMIND_DEFAULT = "4h"
 app = typer.Typer(no_args_is_help=True)
 PolicyArgument = Annotated[
     str, typer.Argument(help="Policy name. Policies are matched in name order, with `default` last.")
@@ -37,25 +39,40 @@ def set_(
     sink: Output,
     policy: PolicyArgument,
     step: Annotated[
-        list[str],
+        list[str] | None,
         typer.Option(
             help="[AFTER:]CHANNEL[,CHANNEL]: channels to notify unless the alert is acknowledged; repeatable."
         ),
-    ],
+    ] = None,
     match: Annotated[
         list[str] | None, typer.Option(help="Apply to alerts that match, such as node=n3; repeatable.")
     ] = None,
     remind: Annotated[
-        str, typer.Option(help="Interval between reminders until the alert is acknowledged; 0s disables them.")
-    ] = "4h",
+        str | None,
+        typer.Option(
+            help="Interval between reminders until the alert is acknowledged; 0s disables them.", callback=drop_default
+        ),
+    ] = REMIND_DEFAULT,
     group_by: Annotated[
         list[str] | None, typer.Option(help="Open one incident per value of this label; repeatable.")
     ] = None,
 ) -> None:
-    """Add or replace an escalation policy. The channel '*' means all channels."""
-    steps, seconds = [_parse_step(text) for text in step], _parse_seconds(remind)
+    """Add or change an escalation policy. The channel '*' means all channels.
+
+    Omitted options keep their values. An empty --match or --group-by removes them.
+    """
+    steps, seconds = [_parse_step(text) for text in step or ()], None if remind is None else _parse_seconds(remind)
+    known = client.ask(client.alerts.ListEscalations, client.alerts_pb.ListEscalationsRequest()).escalations
+    new = client.alerts_pb.EscalationInfo(remind_seconds=_parse_seconds(REMIND_DEFAULT))
+    old = next((each for each in known if each.name == policy), new)
+    if not (steps or old.steps):
+        raise typer.BadParameter("a new policy needs --step")
     request = client.alerts_pb.EscalationInfo(
-        name=policy, matchers=match, steps=steps, remind_seconds=seconds, group_by=group_by
+        name=policy,
+        matchers=list(filter(None, match or old.matchers)),
+        steps=steps or old.steps,
+        remind_seconds=old.remind_seconds if seconds is None else seconds,
+        group_by=list(filter(None, group_by or old.group_by)),
     )
     saved = client.change(client.alerts.SetEscalation, request)
     sink.table(_build_table([saved]), as_document(saved))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import cut_list_error, incomplete_error
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -26,12 +27,12 @@ def list_(client: Client, sink: Output, channel: ChannelOption = "") -> None:
     """List pending notifications and dead letters."""
     reply = client.ask(client.alerts.ListDeliveries, client.alerts_pb.ListDeliveriesRequest(channel=channel))
     sink.table(deliveries_table(reply.deliveries), as_document(reply))
-    if reply.more:
-        sink.note("more deliveries exist; filter with --channel")
     if any(delivery.dead for delivery in reply.deliveries):
         sink.note("fix the channel, then resend dead letters with `dwctl alert outbox retry`")
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)
+    if reply.more:
+        raise cut_list_error("deliveries", "filter with --channel")
 
 
 @app.command(epilog="Example: dwctl alert outbox retry --channel pager")

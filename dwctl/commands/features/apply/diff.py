@@ -5,10 +5,10 @@ from __future__ import annotations
 import typer
 
 from dwctl.commands.features.apply.plan import PLAN_SECONDS, FilesOption, PruneFlag, format_plan
+from dwctl.gaps import reserve_exit_for_findings
 from dwctl.output import Output
 from dwctl.session import Client, as_document
-from dwd.base.errors import DwError
-from dwd.base.exits import Exit, exit_code
+from dwd.base.exits import Exit
 
 EXAMPLE = "Example: dwctl diff --filename cluster.yaml"
 
@@ -21,14 +21,9 @@ def diff(client: Client, sink: Output, filename: FilesOption, prune: PruneFlag =
     from dwd.base.cluster_file.reader import read_files
 
     files = read_files(filename)
-    try:
+    with reserve_exit_for_findings(sink):
         request = client.cluster_file_pb.ClusterFileRequest(**files.pack(), prune=prune, compare=True)
         plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
-    except DwError as error:
-        if exit_code(error) is not Exit.FAILED:
-            raise
-        sink.error(error)
-        raise typer.Exit(Exit.UNAVAILABLE) from error
     differs = bool(plan.changes or plan.kept)
     if differs or not plan.problems:
         sink.print_result(as_document(plan), format_plan(plan))

@@ -14,9 +14,10 @@ import typer
 from dwctl.commands.features.audit import filters
 from dwctl.commands.features.audit.records import STALE
 from dwctl.files import convert_file_errors, replace_atomically, write_atomically
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output, print_bytes, print_stderr
 from dwctl.session import Client, ContextOption, admin
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
@@ -58,17 +59,21 @@ def export(
         raise InvalidArgument("dwctl.usage", "--with-verifier requires a JSON Lines file", hint="export to FILE.jsonl")
     conditions = only.to_filter_fields()
     records = size = 0
+    gaps: list[DwError] = []
     with admin(context) as client:
         progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records
-        pieces = stream_audit_export(client, conditions, form, progress)
+        pieces = stream_audit_export(client, conditions, form, progress, gaps)
         if file == "-":
             print_bytes(piece.data for piece in pieces)
-            return
-        with convert_file_errors(path), replace_atomically(path, mode=0o600) as stream, closing(pieces):
-            for piece in pieces:
-                records, size = records + piece.records, size + stream.write(piece.data)
-    fields = {"file": file, "format": form.value, "records": records, "size": size}
-    _finish_export(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
+        else:
+            with convert_file_errors(path), replace_atomically(path, mode=0o600) as stream, closing(pieces):
+                for piece in pieces:
+                    records, size = records + piece.records, size + stream.write(piece.data)
+            fields = {"file": file, "format": form.value, "records": records, "size": size}
+            what = f"{counted(records, 'record')}, {format_bytes(size)}"
+            _finish_export(sink, fields, what, with_verifier=with_verifier)
+    if gaps:
+        raise gaps[0]
 
 
 def prove(
@@ -92,9 +97,12 @@ def prove(
 
 
 def stream_audit_export(
-    client: Client, wanted: dict[str, Any], form: Format, sink: Output
+    client: Client, wanted: dict[str, Any], form: Format, sink: Output, gaps: list[DwError]
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
-    """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed."""
+    """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed.
+
+    If newer records may exist, it appends an error to `gaps`. The caller raises that after using the chunks.
+    """
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
     stale, omitted = False, list[str]()
     with sink.progress(unit="records") as progress:
@@ -105,8 +113,8 @@ def stream_audit_export(
             stale |= piece.stale
             omitted = omitted or list(piece.omitted_regions)
             yield piece
-    if stale:  # scripts are told too
-        print_stderr(f"{STALE}\n")
+    if stale:
+        gaps.append(incomplete_error(STALE))
     if omitted:
         print_stderr(describe_omitted_regions(omitted, "export FILE") + "\n")
 

@@ -10,6 +10,7 @@ import typer
 
 from dwctl import live_view
 from dwctl.commands.features.audit import filters
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output, print_stderr
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -49,16 +50,18 @@ def query(
         sink.note(NO_CALLER)
     if page.cursor:
         sink.note(f"earlier records may also match; add --before {page.cursor + 1}")
-    if page.stale:
-        sink.note(STALE)
     if page.omitted_regions:
         sink.note(describe_omitted_regions(page.omitted_regions))
+    if page.stale:
+        raise incomplete_error(STALE)
 
 
 def show(sink: Output, record: filters.SequenceArgument, context: ContextOption = None) -> None:
     """Show all fields of an audit record."""
     with admin(context) as client:
         page = client.ask(client.audit.QueryAudit, client.audit_pb.QueryAuditRequest(cursor=record, limit=1))
+    if page.stale and record > page.newest:
+        raise incomplete_error(STALE)
     if not page.records or page.records[0].sequence != record:
         raise NotFound("audit.no_such_record", f"audit record {record} not found", hint="see `dwctl audit query`")
     document = as_document(page.records[0])
@@ -80,10 +83,12 @@ def tail(
     with admin(context) as client:
         page = _fetch_latest(client, conditions, limit, 0)
     _print_each(page.records, sink)
-    if page.stale:
-        sink.note(STALE)
     if page.omitted_regions:  # its JSON has no field for them
         print_stderr(describe_omitted_regions(page.omitted_regions, "tail") + "\n")
+    if page.stale and not follow:
+        raise incomplete_error(STALE)
+    if page.stale:
+        sink.note(STALE)
     if follow:
         _follow(context, conditions, max([page.newest, *(record.sequence for record in page.records)]) + 1, sink)
 

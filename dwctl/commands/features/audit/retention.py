@@ -13,6 +13,7 @@ import typer
 
 from dwctl.commands.features.audit.records import STALE
 from dwctl.files import convert_file_errors
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
@@ -43,7 +44,7 @@ def status(client: Client, sink: Output) -> None:
     )
     sink.page(_describe_status(reply), [table("anchors", _ANCHOR_COLUMNS, rows)], as_document(reply))
     if reply.stale:
-        sink.note(STALE)
+        raise incomplete_error(STALE)
 
 
 def key(client: Client, sink: Output) -> None:

@@ -18,7 +18,7 @@ from dwctl.commands.features.audit.exports import Format, stream_audit_export
 from dwctl.files import convert_file_errors
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin
-from dwd.base.errors import Corrupt, InvalidArgument, Unavailable
+from dwd.base.errors import Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.user_files import read_text
 
@@ -47,7 +47,7 @@ def verify(
 ) -> None:
     """Verify the audit log's hashes, chain, roots, signatures and anchors.
 
-    Exits 1 at the first error, or 5 if an anchor cannot be read.
+    Exits 1 at the first error, or 5 if an anchor or the newest records cannot be read.
     """
     anchors, period = _parse_anchors(anchor or ()), filters.Filter(since=since, until=until).to_filter_fields()
     if file is None:
@@ -101,7 +101,8 @@ def _verify_cluster(
     for held in client.stream(client.audit.ReadAnchors, client.audit_pb.ReadAnchorsRequest()) if ask_anchors else ():
         anchors += _parse_anchors(held.roots)
         unread += [f"{held.anchor}: {held.error}"] if held.error else []
-    with closing(stream_audit_export(client, period, Format.JSONL, sink)) as pieces:
+    gaps: list[DwError] = []
+    with closing(stream_audit_export(client, period, Format.JSONL, sink, gaps)) as pieces:
         chunks = (piece.data for piece in pieces)
         summary = _verify_chunks(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:
@@ -114,6 +115,8 @@ def _verify_cluster(
         sink.note("verified with the key reported by the cluster; pass --key to pin a trusted key")
     if not status.anchors:
         sink.note("no external anchor is configured; see `dwctl audit anchor add`")
+    if gaps:
+        raise gaps[0]
 
 
 def _verify_chunks(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:

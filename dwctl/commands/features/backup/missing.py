@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import reserve_exit_for_findings
 from dwctl.key_lists import print_key_list
 from dwctl.output import DOCUMENTS, Output, print_stderr
 from dwctl.session import Client
+from dwd.base.exits import Exit
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
@@ -26,7 +28,8 @@ def missing(
 ) -> None:
     """List the versions that a restore could not restore, and that are still missing.
 
-    A file or pipe gets JSON lines, for `dwctl restore --only`. The list is complete only if the exit code is 0.
+    A file or pipe gets JSON lines, for `dwctl restore --only`. Exits 1 if there are any. A higher exit code means
+    that the list is incomplete.
     """
     states = Counter[str]()
 
@@ -36,11 +39,14 @@ def missing(
         states.update(entry.state for entry in page.versions)
         return page.versions, page.next_after
 
-    print_key_list(sink if sys.stdout.isatty() else Output(as_json=True), read_page, _describe)
+    with reserve_exit_for_findings(sink):
+        print_key_list(sink if sys.stdout.isatty() else Output(as_json=True), read_page, _describe)
     if sink.form not in DOCUMENTS:
         ranges = counted(states["range"], "key range", commas=True)
         more = f"; versions may be missing or outdated in {ranges}" if states["range"] else ""
         print_stderr(f"{counted(states['missing'], 'version is', 'versions are', commas=True)} missing{more}\n")
+    if states:
+        raise typer.Exit(Exit.FAILED)
 
 
 def _describe(entry: restores_pb2.MissingVersion) -> str:

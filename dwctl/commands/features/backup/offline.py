@@ -277,6 +277,9 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
     summary = f"{to} is still missing volumes {', '.join(map(str, lacking))}" if lacking else f"{to} is complete"
     document = {"verified": labels, "lacking": lacking, "complete": bool(to) and not lacking}
     sink.print_result(document, summary if to else f"verified {counted(len(labels), 'volume')}")
+    if to and lacking:
+        hint = "import the other volumes to the same place"
+        raise DwError("backup.volumes_missing", "the repository is not complete yet", hint=hint)
 
 
 @asynccontextmanager

@@ -136,7 +136,9 @@ def schedule(
         str, typer.Argument(help="A verification depth (`catalogue`, `content` or `restore`), or `prune`.")
     ],
     cron: Annotated[str, typer.Argument(help="A five-field cron expression, hourly, daily, weekly, monthly, or off.")],
-    zone: Annotated[str, typer.Option(help="The time zone, such as Europe/Berlin.")] = "UTC",
+    zone: Annotated[
+        str, typer.Option(help="The time zone, such as Europe/Berlin; default: the saved one, or UTC.")
+    ] = "",
 ) -> None:
     """Schedule verification or pruning of a repository."""
     request = client.repositories_pb.ScheduleUpkeepRequest(name=name, work=work, cron=cron, zone=zone)

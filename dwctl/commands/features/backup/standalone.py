@@ -76,7 +76,7 @@ def import_(
         str, typer.Option(help="Where to rebuild the repository. If omitted, the volumes are only verified.")
     ] = "",
 ) -> None:
-    """Verify volumes and rebuild a repository from them. No cluster is needed."""
+    """Verify volumes and rebuild a repository from them. No cluster is needed. Exits 1 while volumes are missing."""
     from dwctl.commands.features.backup import offline
 
     offline.run(offline.import_volumes(volumes, identity, to, sink))

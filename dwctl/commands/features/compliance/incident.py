@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.credentials import now_unix_ms
+from dwctl.gaps import cut_list_error
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
@@ -98,7 +99,7 @@ def list_(
     )
     sink.table(table("incidents", columns, rows), as_document(reply))
     if reply.more:
-        sink.note("older incidents are not listed; view one by ID, as in `dwctl incident show i1`")
+        raise cut_list_error("incidents", "view an older one by its ID, as in `dwctl incident show i1`")
 
 
 @app.command(epilog="Example: dwctl incident show i7")

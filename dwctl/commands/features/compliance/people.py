@@ -33,7 +33,9 @@ def assign(
     sink: Output,
     key: Annotated[str, typer.Argument(help="ID of an access key or token.")],
     person: Annotated[str, typer.Argument(help="The only person who knows the secret.")],
-    purpose: Annotated[str, typer.Option(help=f"Purpose of requests that do not specify one: {PURPOSES}.")] = "",
+    purpose: Annotated[
+        str | None, typer.Option(help=f"Purpose of requests that do not specify one: {PURPOSES}.")
+    ] = None,
 ) -> None:
     """Assign an access key or token to a person. Unassigned keys count as shared. Keys cannot be reassigned."""
     request = client.compliance_pb.AssignKeyRequest(id=key, person=person, purpose=purpose)

@@ -12,6 +12,7 @@ import typer
 
 from dwctl.context import NodeEntry
 from dwctl.diagnosis import perf_page
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, cluster_status
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, PermissionDenied, Unavailable
@@ -50,6 +51,7 @@ def bundle(
     """Collect a support bundle.
 
     It contains the status, logs, metrics and stack traces of all nodes, and lists anything that could not be collected.
+    The exit code is then 5.
     """
     from dwctl.diagnosis.archive import new_archive
     from dwctl.diagnosis.collector import Collector
@@ -67,6 +69,9 @@ def bundle(
             )
     document = {"file": str(path), "bytes": path.stat().st_size} | archive.manifest()
     sink.print_result(document, _summarize_bundle(path, archive, len(chosen), redacted=redact))
+    if archive.missing:
+        hint = "the bundle is usable; its README.txt says what it lacks"
+        raise incomplete_error(f"{counted(len(archive.missing), 'item')} could not be collected", hint)
 
 
 def _summarize_bundle(path: Path, archive: Archive, nodes: int, *, redacted: bool) -> str:

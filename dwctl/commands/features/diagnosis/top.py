@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import require_responses
 from dwctl.live_view import poll_cluster
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
@@ -51,7 +52,7 @@ def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
 
 
 def _print_history(sink: Output, context: str | None, view: View, since: str) -> None:
-    from dwctl.commands.features.metrics.verbs import seconds_since, warn_of_unreachable_nodes
+    from dwctl.commands.features.metrics.verbs import seconds_since
     from dwctl.top import past
     from dwctl.top.page import append_panels
     from dwctl.top.panels import as_table
@@ -65,7 +66,7 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
         sink.lines(append_panels(list(past.render_history_header(history, width)), panels, view, width))
     else:
         sink.page([past.title(history)], [as_table(panel, view.rows(panel)) for panel in panels], history.document())
-    warn_of_unreachable_nodes(sink, history.whole)
+    require_responses(history.whole.unreachable)
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:

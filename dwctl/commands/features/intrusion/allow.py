@@ -40,7 +40,7 @@ def add(
     detector: Annotated[list[str] | None, typer.Option(help="Only this detector; repeatable.")] = None,
     duration: Annotated[str, typer.Option("--for", help="Duration, such as 2h; default: no expiry.")] = "",
 ) -> None:
-    """Exempt a user, key or network from attack detection and lockouts."""
+    """Exempt a user, key or network from attack detection and lockouts. An entry keeps the options that you omit."""
     seconds = min(parse_duration(duration), SECONDS_MAX) if duration else 0
     if duration and not seconds:
         raise InvalidArgument(

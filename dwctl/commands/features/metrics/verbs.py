@@ -10,6 +10,7 @@ import typer
 
 from dwctl.commands.features.metrics.figures import choose_step_seconds, format_exact_value, format_metric_value
 from dwctl.credentials import now_unix_ms
+from dwctl.gaps import require_responses
 from dwctl.output import Output, print_line
 from dwctl.session import STATUS_SECONDS, Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -18,7 +19,6 @@ from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
 from dwd.base.terminal import has_colours, terminal_width
-from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import metrics_pb2
@@ -91,7 +91,7 @@ def query(
     sink.table(_build_value_table(reply, for_people=sink.on_terminal), as_document(reply))
     if selection.where and not reply.results[0].series:
         sink.note("no series matches --where; use --by LABEL to see a label's values")
-    warn_of_unreachable_nodes(sink, reply)
+    require_responses(reply.unreachable)
 
 
 @app.command(epilog="Example: dwctl metrics graph gateway.request.duration --by node --since 3h")
@@ -118,14 +118,7 @@ def graph(
         sink.lines(drawn(reply, width=width, rows=height, coloured=has_colours(sys.stdout)))
     else:
         print_line("no data in this time range")
-    warn_of_unreachable_nodes(sink, reply)
-
-
-def warn_of_unreachable_nodes(sink: Output, found: metrics_pb2.QueryMetricsReply) -> None:
-    if found.unreachable:
-        sink.note(
-            f"no response from {join_first_few(found.unreachable)}, so the data is incomplete; see `dwctl status`"
-        )
+    require_responses(reply.unreachable)
 
 
 def parse_history_duration(text: str) -> int:

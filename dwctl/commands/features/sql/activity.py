@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import require_responses
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.units import format_bytes, format_duration, join_first_few
+from dwd.base.units import format_bytes, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
@@ -109,8 +110,7 @@ def _show_queries(sink: Output, title: str, columns: tuple[Column, ...], reply: 
         for query in reply.queries
     )
     sink.table(table(title, columns, rows), as_document(reply))
-    if reply.silent_nodes:
-        sink.note(f"no response from {join_first_few(reply.silent_nodes)}; their queries are not listed")
+    require_responses(reply.silent_nodes)
 
 
 def _describe_query(query: sql_pb2.QueryInfo) -> str:

@@ -79,9 +79,8 @@ class RemoteHandler(Handler[RemoteEntry]):
             )
         if source is not KeySource.STORED and wanted.session_token:
             raise InvalidField("session_token", "the nodes provide this remote's credentials", hint="omit the token")
-        if current and not wanted.endpoint:  # SetRemote would keep these
-            cleared = (key for key in ("endpoint", "virtual_host", "authority") if not getattr(wanted, key))
-            require_unchanged(wanted, current, *cleared, hint="name the endpoint, or add a remote with another name")
+        if current and not wanted.endpoint:  # SetRemote would keep it
+            require_unchanged(wanted, current, "endpoint", hint="name the endpoint, or add a remote with another name")
         fields: dict[str, Any] = {
             **dict(wanted),
             "name": name,

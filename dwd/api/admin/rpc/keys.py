@@ -15,6 +15,7 @@ from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.rows import NamedKeyRow, Standing
 from dwd.net.keys import vault
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.encryption import Encryption
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.pb.admin.v1 import keys_pb2 as pb
 from dwd.pb.admin.v1 import keys_pb2_grpc
@@ -40,6 +41,8 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         return await self._replicate_and_describe(await keys.create_named_key(self._context, request.name))
 
     async def PutVaultKey(self, request: pb.PutVaultKeyRequest, context: Context) -> pb.NamedKey:
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        self._keep_vault_settings(request)
         mount, _, key = request.key.rpartition("/")
         transit = vault.Transit(
             address=request.endpoint.removesuffix("/"),
@@ -67,13 +70,25 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             reply.warning = "\n".join([lock_warning, *others]).lstrip()
         return reply
 
+    def _keep_vault_settings(self, request: pb.PutVaultKeyRequest) -> None:
+        """Fills the absent fields of the request from the stored key, if that is in Vault."""
+        row = self._context.meta.view.named_key(request.name)
+        if row is None or not vault.is_in_vault(row.sealed_key):
+            return
+        stored = vault.open_vault_key(self._context.keyring(), row.name, row.sealed_key)
+        for name in ("role_id", "namespace", "authority", "auth_mount"):
+            if not request.HasField(name):
+                setattr(request, name, getattr(stored.transit, name))
+        if not request.HasField("cache_seconds"):
+            request.cache_seconds = stored.cache_seconds
+
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:
         """Sets a bucket's compression and encryption."""
         bucket = await self._context.objects.set_bucket_at_rest(
             OPERATOR,
             request.name,
             compression=request.compression if request.HasField("compression") else None,
-            encryption=keys.parse_encryption(request.encryption, request.named_key),
+            encryption=await self._choose_encryption(request),
             to_default=request.encryption == keys.DEFAULT,
             deadline=self._context.deadline(),
         )
@@ -84,6 +99,14 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             named_key=bucket.encryption.named_key,
             region_warning=await keys.replicate_named_key(self._context, request.named_key) or None,
         )
+
+    async def _choose_encryption(self, request: pb.SetBucketAtRestRequest) -> Encryption | None:
+        """Returns the bucket's new encryption, or None if the request leaves it. Only `named_key` replaces a key."""
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        row = self._context.meta.view.bucket(request.name)
+        if row and row.at_rest.named_key and request.encryption in {"", keys.ON}:
+            return keys.parse_encryption(keys.ON, request.named_key) if request.HasField("named_key") else None
+        return keys.parse_encryption(request.encryption, request.named_key)
 
     async def SetDefaults(self, request: pb.SetDefaultsRequest, context: Context) -> pb.Defaults:
         """Sets the default compression and encryption of buckets."""

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
+
 from dwd.api.admin import users
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
@@ -103,10 +106,11 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
     async def SetQuota(self, request: pb.SetQuotaRequest, context: Context) -> pb.QuotaInfo:
         if _parse_holder(request.holder) is Holder.USER:
             request.name = await users.resolve_name(self._context, request.name)
-        quota = Quota(bytes=request.bytes, objects=request.objects)
+        given = {name: getattr(request, name) for name in ("bytes", "objects") if request.HasField(name)}
+        limits = given or {"bytes": 0, "objects": 0}
         return _describe_quota(
             await set_quota(
-                self._context, _parse_holder(request.holder), request.name, quota, all_regions=request.all_regions
+                self._context, _parse_holder(request.holder), request.name, limits, all_regions=request.all_regions
             )
         )
 
@@ -149,9 +153,12 @@ async def read_quota(context: AdminContext, holder: Holder, name: str, *, all_re
 
 
 async def set_quota(
-    context: AdminContext, holder: Holder, name: str, quota: Quota, *, all_regions: bool = False
+    context: AdminContext, holder: Holder, name: str, limits: Mapping[str, int], *, all_regions: bool = False
 ) -> QuotaView:
-    """Sets a quota. Other nodes enforce it a moment later. Raises NotFound or InvalidArgument."""
+    """Sets the named limits of a quota, and keeps the others. Raises NotFound or InvalidArgument.
+
+    Other nodes enforce the quota a moment later.
+    """
     if holder is Holder.USER:
         require_ordinary(Entity.USER, name)
     if all_regions:  # only in a region do all nodes know that field of the command
@@ -160,6 +167,7 @@ async def set_quota(
     while True:  # until the deadline; the record must name the quota that this change has really replaced
         await meta.refresh_view(deadline=deadline)
         before = meta.view.federal_quota(holder, name) if all_regions else meta.view.quota(holder, name)
+        quota = replace(before, **limits)
         command = SetQuota(holder=holder, name=name, quota=quota, all_regions=all_regions, replaces=before)
         try:
             await context.meta.control(command, deadline=deadline)

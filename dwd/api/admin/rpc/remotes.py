@@ -25,18 +25,7 @@ from dwd.pb.admin.v1 import remotes_pb2_grpc
 
 class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
     async def SetRemote(self, request: pb.SetRemoteRequest, context: Context) -> pb.RemoteInfo:
-        spec = remotes.RemoteSpec(
-            name=request.name,
-            endpoint=request.endpoint,
-            region=request.region,
-            virtual_host=request.virtual_host,
-            authority=request.authority,
-            source=remotes.parse_source(request.source),
-            profile=request.profile,
-            access_key=request.access_key,
-            secret_key=request.secret_key,
-            session_token=request.session_token,
-        )
+        spec = decode_remote_spec(request)
         return remote_info(await remotes.set_remote(self._context, spec, by=str(peer_of(context))))
 
     async def ListRemotes(self, request: pb.ListRemotesRequest, context: Context) -> pb.ListRemotesReply:
@@ -124,4 +113,20 @@ def mirror_info(mirror: Mirror, now_ms: int) -> pb.MirrorInfo:
         health=mirror.health,
         checked_unix_ms=mirror.checked_ms,
         foreign_writes=mirror.findings.foreign,
+    )
+
+
+def decode_remote_spec(request: pb.SetRemoteRequest) -> remotes.RemoteSpec:
+    """Raises InvalidArgument for an unknown source of credentials."""
+    return remotes.RemoteSpec(
+        name=request.name,
+        endpoint=request.endpoint,
+        region=request.region,
+        virtual_host=request.virtual_host if request.HasField("virtual_host") else None,
+        authority=request.authority if request.HasField("authority") else None,
+        source=remotes.parse_source(request.source),
+        profile=request.profile,
+        access_key=request.access_key,
+        secret_key=request.secret_key,
+        session_token=request.session_token,
     )

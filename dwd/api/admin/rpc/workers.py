@@ -38,11 +38,12 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
     if local:
         return result
     request = pb.ListWorkersRequest(local=True)
-    for reply in (
-        await call_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, result)
-    ).values():
+    nodes = context.meta.view.topology().nodes
+    replies = await call_nodes(context, lambda to: admin_pb2_grpc.AdminStub(to).ListWorkers, request, result)
+    for reply in replies.values():
         if reply is not result:
             result.MergeFrom(reply)
+    result.unreachable.extend(row.name for row in nodes if row.node not in replies)
     return result
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Literal
 
 from pydantic import Field
@@ -85,8 +84,7 @@ async def set_quota(call: AdminCall) -> None:
         raise access.refusal("the grant covers quotas only in a store that stands in for MinIO")
     if bucket.owner != STS_USER and access.is_hidden(Entity.USER, bucket.owner):
         raise access.refusal(f"bucket {bucket.name} belongs to the cluster")
-    quota = replace(call.view.quota(Holder.BUCKET, bucket.name), bytes=body.size or body.quota)
-    await lifecycle.set_quota(call.context, Holder.BUCKET, bucket.name, quota)
+    await lifecycle.set_quota(call.context, Holder.BUCKET, bucket.name, {"bytes": body.size or body.quota})
 
 
 def _find_bucket(call: AdminCall) -> BucketRow:

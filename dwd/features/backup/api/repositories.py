@@ -107,7 +107,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return await self._describe_repository(request.name, repository)
 
     async def ScheduleUpkeep(self, request: pb.ScheduleUpkeepRequest, context: Context) -> pb.RepositoryInfo:
-        zone, by = request.zone or "UTC", str(peer_of(context))
+        zone, by = request.zone, str(peer_of(context))
         await schedule_maintenance(self._dr, request.name, request.work, request.cron, zone=zone, by=by)
         return await self._describe_repository(request.name)
 

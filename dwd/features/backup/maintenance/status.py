@@ -68,8 +68,8 @@ def schedule_name(repo: str, work: str) -> str:
     return prune_schedule_name(repo) if work == PRUNE else f"verify/{repo}/{work}"
 
 
-async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
-    """Schedules the maintenance task `work`, or removes its schedule if `cron` is "off".
+async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "", by: str) -> None:
+    """Schedules the maintenance task `work`, or removes its schedule if `cron` is "off". An empty zone stays.
 
     Raises InvalidArgument, and whatever `require_repo` raises.
     """
@@ -78,7 +78,8 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
             "backup.work", f"cannot schedule {work[:32]!r}", hint=f"specify one of: {', '.join(WORKS)}"
         )
     await require_repo(dr, repo, writable=work == PRUNE)
-    name, timetable = schedule_name(repo, work), Timetable(cron=cron, zone=zone)
+    old = await schedules(dr).find(name := schedule_name(repo, work))
+    timetable = Timetable(cron=cron, zone=zone or (old.value.timetable.zone if old else "UTC"))
     if cron == "off":
         await schedules(dr).remove(name)
         return

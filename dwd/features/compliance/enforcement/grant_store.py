@@ -136,7 +136,9 @@ class GrantStore:
             grants.append(canary)
         return choose_grant(need, grants, lambda: self._list_active(self.emergencies, need))
 
-    async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
+    async def assign(
+        self, credential: str, person: str, purpose: Purpose | None, *, by: str, keeps_purpose: bool = False
+    ) -> Holder:
         """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""
         PERSON.check(person)
         _reject_emergency_purpose(purpose)
@@ -148,7 +150,8 @@ class GrantStore:
             if old is not None and old.person != person:
                 message = f"{credential} is assigned to {old.person} and cannot be reassigned"
                 raise Conflict("compliance.key_taken", message, hint=f"create a new key for {person}")
-            return Holder(person=person, purpose=purpose, by=by, since_ms=self._clock.unix_ms())
+            chosen = old.purpose if old and keeps_purpose else purpose
+            return Holder(person=person, purpose=chosen, by=by, since_ms=self._clock.unix_ms())
 
         return await self.holders.update(credential, build_holder)
 

@@ -415,19 +415,21 @@ class AssignKeyRequest(_message.Message):
     """The ID of an access key or a token."""
     person: _builtins.str
     purpose: _builtins.str
-    """The default purpose for requests that do not specify one. Optional."""
+    """The default purpose for requests that do not specify one. If it is absent, the current one stays."""
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         person: _builtins.str = ...,
-        purpose: _builtins.str = ...,
+        purpose: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_purpose", b"_purpose", "purpose", b"purpose"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "person", b"person", "purpose", b"purpose"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_purpose", b"_purpose", "id", b"id", "person", b"person", "purpose", b"purpose"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__purpose: _TypeAlias = _typing.Literal["purpose"]  # noqa: Y015
+    _WhichOneofArgType__purpose: _TypeAlias = _typing.Literal["_purpose", b"_purpose"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__purpose) -> _WhichOneofReturnType__purpose | None: ...
 
 Global___AssignKeyRequest: _TypeAlias = AssignKeyRequest  # noqa: Y015
 

@@ -88,6 +88,7 @@ class DrillScenario(_message.Message):
     DUE_UNIX_MS_FIELD_NUMBER: _builtins.int
     TROUBLE_FIELD_NUMBER: _builtins.int
     RUNS_FIELD_NUMBER: _builtins.int
+    SCHEDULE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     does: _builtins.str
     cron: _builtins.str
@@ -98,6 +99,10 @@ class DrillScenario(_message.Message):
     def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___DrillRun]:
         """The runs, oldest first."""
 
+    @_builtins.property
+    def schedule(self) -> Global___ScheduleDrillRequest:
+        """The request that would set the current schedule, if there is one."""
+
     def __init__(
         self,
         *,
@@ -107,12 +112,15 @@ class DrillScenario(_message.Message):
         due_unix_ms: _builtins.int = ...,
         trouble: _builtins.str = ...,
         runs: _abc.Iterable[Global___DrillRun] | None = ...,
+        schedule: Global___ScheduleDrillRequest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "schedule", b"schedule"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cron", b"cron", "does", b"does", "due_unix_ms", b"due_unix_ms", "name", b"name", "runs", b"runs", "trouble", b"trouble"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_schedule", b"_schedule", "cron", b"cron", "does", b"does", "due_unix_ms", b"due_unix_ms", "name", b"name", "runs", b"runs", "schedule", b"schedule", "trouble", b"trouble"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__schedule: _TypeAlias = _typing.Literal["schedule"]  # noqa: Y015
+    _WhichOneofArgType__schedule: _TypeAlias = _typing.Literal["_schedule", b"_schedule"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__schedule) -> _WhichOneofReturnType__schedule | None: ...
 
 Global___DrillScenario: _TypeAlias = DrillScenario  # noqa: Y015
 

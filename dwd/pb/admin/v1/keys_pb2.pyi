@@ -180,6 +180,7 @@ class PutVaultKeyRequest(_message.Message):
     secret: _builtins.str
     """A token, or with `role_id` the secret ID of an AppRole."""
     role_id: _builtins.str
+    """If the key is in Vault already, this and the following fields keep their values when they are absent."""
     namespace: _builtins.str
     authority: _builtins.str
     """CA certificates in PEM, if the system's do not cover Vault."""
@@ -194,17 +195,36 @@ class PutVaultKeyRequest(_message.Message):
         endpoint: _builtins.str = ...,
         key: _builtins.str = ...,
         secret: _builtins.str = ...,
-        role_id: _builtins.str = ...,
-        namespace: _builtins.str = ...,
-        authority: _builtins.str = ...,
-        cache_seconds: _builtins.int = ...,
-        auth_mount: _builtins.str = ...,
+        role_id: _builtins.str | None = ...,
+        namespace: _builtins.str | None = ...,
+        authority: _builtins.str | None = ...,
+        cache_seconds: _builtins.int | None = ...,
+        auth_mount: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_auth_mount", b"_auth_mount", "_authority", b"_authority", "_cache_seconds", b"_cache_seconds", "_namespace", b"_namespace", "_role_id", b"_role_id", "auth_mount", b"auth_mount", "authority", b"authority", "cache_seconds", b"cache_seconds", "namespace", b"namespace", "role_id", b"role_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_mount", b"auth_mount", "authority", b"authority", "cache_seconds", b"cache_seconds", "endpoint", b"endpoint", "key", b"key", "name", b"name", "namespace", b"namespace", "role_id", b"role_id", "secret", b"secret"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auth_mount", b"_auth_mount", "_authority", b"_authority", "_cache_seconds", b"_cache_seconds", "_namespace", b"_namespace", "_role_id", b"_role_id", "auth_mount", b"auth_mount", "authority", b"authority", "cache_seconds", b"cache_seconds", "endpoint", b"endpoint", "key", b"key", "name", b"name", "namespace", b"namespace", "role_id", b"role_id", "secret", b"secret"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__auth_mount: _TypeAlias = _typing.Literal["auth_mount"]  # noqa: Y015
+    _WhichOneofArgType__auth_mount: _TypeAlias = _typing.Literal["_auth_mount", b"_auth_mount"]  # noqa: Y015
+    _WhichOneofReturnType__authority: _TypeAlias = _typing.Literal["authority"]  # noqa: Y015
+    _WhichOneofArgType__authority: _TypeAlias = _typing.Literal["_authority", b"_authority"]  # noqa: Y015
+    _WhichOneofReturnType__cache_seconds: _TypeAlias = _typing.Literal["cache_seconds"]  # noqa: Y015
+    _WhichOneofArgType__cache_seconds: _TypeAlias = _typing.Literal["_cache_seconds", b"_cache_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__namespace: _TypeAlias = _typing.Literal["namespace"]  # noqa: Y015
+    _WhichOneofArgType__namespace: _TypeAlias = _typing.Literal["_namespace", b"_namespace"]  # noqa: Y015
+    _WhichOneofReturnType__role_id: _TypeAlias = _typing.Literal["role_id"]  # noqa: Y015
+    _WhichOneofArgType__role_id: _TypeAlias = _typing.Literal["_role_id", b"_role_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__auth_mount) -> _WhichOneofReturnType__auth_mount | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__authority) -> _WhichOneofReturnType__authority | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__cache_seconds) -> _WhichOneofReturnType__cache_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__namespace) -> _WhichOneofReturnType__namespace | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__role_id) -> _WhichOneofReturnType__role_id | None: ...
 
 Global___PutVaultKeyRequest: _TypeAlias = PutVaultKeyRequest  # noqa: Y015
 
@@ -263,22 +283,27 @@ class SetBucketAtRestRequest(_message.Message):
     encryption: _builtins.str
     """One of "off", "on" or "default". Empty means no change."""
     named_key: _builtins.str
-    """The named key to encrypt with. Applies only if `encryption` is "on"."""
+    """The named key to encrypt with. Empty means the cluster's own key. If it is absent, "on" keeps the bucket's key."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         compression: _builtins.int | None = ...,
         encryption: _builtins.str = ...,
-        named_key: _builtins.str = ...,
+        named_key: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_compression", b"_compression", "compression", b"compression"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_compression", b"_compression", "_named_key", b"_named_key", "compression", b"compression", "named_key", b"named_key"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_compression", b"_compression", "compression", b"compression", "encryption", b"encryption", "name", b"name", "named_key", b"named_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_compression", b"_compression", "_named_key", b"_named_key", "compression", b"compression", "encryption", b"encryption", "name", b"name", "named_key", b"named_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__compression: _TypeAlias = _typing.Literal["compression"]  # noqa: Y015
     _WhichOneofArgType__compression: _TypeAlias = _typing.Literal["_compression", b"_compression"]  # noqa: Y015
+    _WhichOneofReturnType__named_key: _TypeAlias = _typing.Literal["named_key"]  # noqa: Y015
+    _WhichOneofArgType__named_key: _TypeAlias = _typing.Literal["_named_key", b"_named_key"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__compression) -> _WhichOneofReturnType__compression | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__named_key) -> _WhichOneofReturnType__named_key | None: ...
 
 Global___SetBucketAtRestRequest: _TypeAlias = SetBucketAtRestRequest  # noqa: Y015
 

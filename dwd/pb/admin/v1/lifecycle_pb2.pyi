@@ -165,7 +165,7 @@ class SetQuotaRequest(_message.Message):
     """Either "bucket" or "user"."""
     name: _builtins.str
     bytes: _builtins.int
-    """The size limit, in bytes. 0 means no limit."""
+    """The size limit, in bytes. 0 means no limit. A limit that is absent stays. If both are absent, both are removed."""
     objects: _builtins.int
     all_regions: _builtins.bool
     """If true, sets the federation-wide quota, which applies in addition to this region's quota."""
@@ -174,15 +174,22 @@ class SetQuotaRequest(_message.Message):
         *,
         holder: _builtins.str = ...,
         name: _builtins.str = ...,
-        bytes: _builtins.int = ...,
-        objects: _builtins.int = ...,
+        bytes: _builtins.int | None = ...,
+        objects: _builtins.int | None = ...,
         all_regions: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bytes", b"_bytes", "_objects", b"_objects", "bytes", b"bytes", "objects", b"objects"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["all_regions", b"all_regions", "bytes", b"bytes", "holder", b"holder", "name", b"name", "objects", b"objects"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bytes", b"_bytes", "_objects", b"_objects", "all_regions", b"all_regions", "bytes", b"bytes", "holder", b"holder", "name", b"name", "objects", b"objects"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__bytes: _TypeAlias = _typing.Literal["bytes"]  # noqa: Y015
+    _WhichOneofArgType__bytes: _TypeAlias = _typing.Literal["_bytes", b"_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__objects: _TypeAlias = _typing.Literal["objects"]  # noqa: Y015
+    _WhichOneofArgType__objects: _TypeAlias = _typing.Literal["_objects", b"_objects"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__bytes) -> _WhichOneofReturnType__bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__objects) -> _WhichOneofReturnType__objects | None: ...
 
 Global___SetQuotaRequest: _TypeAlias = SetQuotaRequest  # noqa: Y015
 

@@ -428,12 +428,12 @@ class AddAllowanceRequest(_message.Message):
     COMMENT_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     seconds: _builtins.int
-    """The duration of the exemption, in seconds. 0 means that it never expires."""
+    """The duration in seconds. 0 keeps the end of an existing entry, or means no end."""
     comment: _builtins.str
     """The reason for the exemption."""
     @_builtins.property
     def detectors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The detectors that the exemption applies to. Empty means all."""
+        """The detectors that it applies to. Empty keeps those of an existing entry, or means all."""
 
     def __init__(
         self,

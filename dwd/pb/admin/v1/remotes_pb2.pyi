@@ -38,10 +38,11 @@ class SetRemoteRequest(_message.Message):
     endpoint: _builtins.str
     """The S3 endpoint. Empty keeps the current endpoint, or means AWS for a new remote."""
     region: _builtins.str
-    """The S3 region. Empty keeps the current region if `endpoint` is also empty, and means us-east-1 otherwise."""
+    """The S3 region. Empty keeps the current region, or means us-east-1 for a new remote."""
     virtual_host: _builtins.bool
+    """If it is absent, the current value stays."""
     authority: _builtins.bytes
-    """CA certificates in PEM format, to use instead of the system's trusted CAs."""
+    """CA certificates in PEM format, to use instead of the system's trusted CAs. If it is absent, the current ones stay."""
     source: _builtins.str
     """The source of the credentials: "stored", or the "environment" or "profile" of each node."""
     profile: _builtins.str
@@ -54,19 +55,26 @@ class SetRemoteRequest(_message.Message):
         name: _builtins.str = ...,
         endpoint: _builtins.str = ...,
         region: _builtins.str = ...,
-        virtual_host: _builtins.bool = ...,
-        authority: _builtins.bytes = ...,
+        virtual_host: _builtins.bool | None = ...,
+        authority: _builtins.bytes | None = ...,
         source: _builtins.str = ...,
         profile: _builtins.str = ...,
         access_key: _builtins.str = ...,
         secret_key: _builtins.str = ...,
         session_token: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_authority", b"_authority", "_virtual_host", b"_virtual_host", "authority", b"authority", "virtual_host", b"virtual_host"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "authority", b"authority", "endpoint", b"endpoint", "name", b"name", "profile", b"profile", "region", b"region", "secret_key", b"secret_key", "session_token", b"session_token", "source", b"source", "virtual_host", b"virtual_host"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_authority", b"_authority", "_virtual_host", b"_virtual_host", "access_key", b"access_key", "authority", b"authority", "endpoint", b"endpoint", "name", b"name", "profile", b"profile", "region", b"region", "secret_key", b"secret_key", "session_token", b"session_token", "source", b"source", "virtual_host", b"virtual_host"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__authority: _TypeAlias = _typing.Literal["authority"]  # noqa: Y015
+    _WhichOneofArgType__authority: _TypeAlias = _typing.Literal["_authority", b"_authority"]  # noqa: Y015
+    _WhichOneofReturnType__virtual_host: _TypeAlias = _typing.Literal["virtual_host"]  # noqa: Y015
+    _WhichOneofArgType__virtual_host: _TypeAlias = _typing.Literal["_virtual_host", b"_virtual_host"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__authority) -> _WhichOneofReturnType__authority | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__virtual_host) -> _WhichOneofReturnType__virtual_host | None: ...
 
 Global___SetRemoteRequest: _TypeAlias = SetRemoteRequest  # noqa: Y015
 

@@ -304,7 +304,7 @@ class ScheduleUpkeepRequest(_message.Message):
     cron: _builtins.str
     """The schedule, as a cron expression. "off" removes the schedule."""
     zone: _builtins.str
-    """The time zone of the schedule. Empty means UTC."""
+    """The time zone of the schedule. Empty keeps the current one, or means UTC for a new schedule."""
     def __init__(
         self,
         *,

@@ -56,6 +56,7 @@ async def test_workers_of_every_node_that_answers_are_listed(working: AdminClust
         (hex_id(1), "blocks.scrub", "idle", 1),
         (hex_id(2), "blocks.scrub", "idle", 1),
     ]
+    assert listed.unreachable == ["n3"]
     assert [w.node for w in (await workers.list_workers(context, local=True)).workers] == [hex_id(1)]
 
 

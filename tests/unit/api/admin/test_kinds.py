@@ -67,6 +67,7 @@ async def test_key_in_vault_reads_as_applied_and_keeps_its_token_for_that_server
         return vault.VaultKey(transit=transit, ciphertext="c" * 90, fingerprint="f" * 64, cache_seconds=cache_seconds)
 
     monkeypatch.setattr(vault, "wrap", wrap)
+    monkeypatch.setattr(vault, "unwrap", AsyncMock(return_value=bytes(32)))
     monkeypatch.setattr("dwd.api.admin.rpc.keys.describe_expiry", AsyncMock(return_value=""))
     server = VaultEntry(endpoint="https://127.0.0.1:1/", key="transit/dwd", namespace="/team/")
     async with object_node(tmp_path) as node:
@@ -77,6 +78,9 @@ async def test_key_in_vault_reads_as_applied_and_keeps_its_token_for_that_server
         await KeysServicer(handler.context).PutVaultKey(PutVaultKeyRequest(**call.fields), None)
         current = (await handler.read())["k"]
         assert current == wanted == handler.normalize("k", NamedKeyEntry(vault=server), current)
+        renewal = PutVaultKeyRequest(name="k", endpoint=server.endpoint, key=server.key, secret="token")
+        await KeysServicer(handler.context).PutVaultKey(renewal, None)
+        assert (await handler.read())["k"] == current, "omitted settings stay"
         moved = NamedKeyEntry(vault=VaultEntry(endpoint="https://127.0.0.1:2", key="transit/dwd"))
         for entry, message in ((moved, "is missing"), (NamedKeyEntry(), "cannot leave")):
             with pytest.raises(InvalidField, match=message):

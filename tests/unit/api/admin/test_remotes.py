@@ -73,6 +73,14 @@ async def test_keys_are_sealed_before_they_leave_the_node() -> None:
     assert opened == (SECRET, "token")
 
 
+async def test_new_credentials_keep_the_omitted_settings_also_if_the_endpoint_is_repeated() -> None:
+    context = Control().context()
+    await remotes.set_remote(context, wish(region="eu-west-1", virtual_host=True), by="ann")
+    row = await remotes.set_remote(context, wish(access_key="NEW", virtual_host=None), by="ann")
+    assert (row.access_key, row.region, row.virtual_host) == ("NEW", "eu-west-1", True)
+    assert not (await remotes.set_remote(context, wish(virtual_host=False), by="ann")).virtual_host
+
+
 @pytest.mark.parametrize(
     "changes",
     [

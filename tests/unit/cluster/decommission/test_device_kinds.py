@@ -261,7 +261,7 @@ def test_a_device_stays_when_it_was_taken_back_between_the_plan_of_its_retiremen
     on_cluster(body)
 
 
-def test_a_scrub_leaves_out_devices_that_cannot_be_read_and_is_refused_when_none_can() -> None:
+def test_a_scrub_fails_after_skipping_a_device_and_is_refused_when_none_can_be_read() -> None:
     async def body(cluster: JobCluster, world: DeviceWorld) -> None:
         world.away.add(NodeId(4))
         plan = await kind_of(cluster, "scrub").plan({}, force=False)
@@ -269,6 +269,8 @@ def test_a_scrub_leaves_out_devices_that_cannot_be_read_and_is_refused_when_none
         assert named(4) in plan.warnings[0]
         with pytest.raises(Unavailable, match="none of the devices"):
             await kind_of(cluster, "scrub").plan({"node": "n4"}, force=False)
+        row = await cluster.over(await start(cluster, "scrub"), seconds=60)
+        assert (row.state, row.error_code, len(world.begun)) == (JobState.FAILED, "scrub.incomplete", 3)
 
     on_cluster(body)
 

@@ -122,8 +122,9 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
         purpose = _parse_enum(Purpose, request.purpose, "purpose") if request.purpose else None
         access = self._access
+        keeps, by = not request.HasField("purpose"), self._identify_caller(context)
         return _describe_holder(
-            request.id, await access.assign(request.id, request.person, purpose, by=self._identify_caller(context))
+            request.id, await access.assign(request.id, request.person, purpose, by=by, keeps_purpose=keeps)
         )
 
     async def ListKeyHolders(self, request: pb.ListKeyHoldersRequest, context: Context) -> pb.ListKeyHoldersReply:

@@ -67,7 +67,8 @@ async def test_plain_bytes_come_back_across_an_air_gap(
     assert (await backup("export", keep.directory, "--to", tapes, "--volume-size", "200KB")).code == 0
     assert len((await backup("export", keep.directory, "--to", tmp_path / "one")).document["volumes"]) == 1
     first, *others = sorted(tapes.iterdir())
-    assert (await backup("import", *others, "--to", copy)).document["lacking"] == [1]
+    partly = await backup("import", *others, "--to", copy)
+    assert (partly.document["lacking"], partly.code) == ([1], 1)
     assert (await backup("open", copy)).code == 3
     for file in (first / "INVENTORY.json", first / "manifests" / "0000000001"):
         flip(file)

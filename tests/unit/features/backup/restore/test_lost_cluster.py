@@ -22,6 +22,8 @@ from dwd.base.ids import ClusterId, JobId, Stamp
 from dwd.base.json_form import to_json
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.work import Work
+from dwd.blocks.placement.core.choice import validate
+from dwd.blocks.placement.core.domains import Domains
 from dwd.features.alerting.channels.core.channel import Channel, Kind, Secrets
 from dwd.features.alerting.channels.store import ChannelStore
 from dwd.features.alerting.engine.core.values import RuleOverride
@@ -67,6 +69,7 @@ from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.values import ObjectHeaders
+from dwd.regions.approval_delay import ACTIVATION, read_delay_seconds
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import later
@@ -118,7 +121,10 @@ async def new(tmp_path: Path, site: Site) -> AsyncIterator[Site]:
         yield Site(node)
 
 
-async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_over(lost: Site, new: Site) -> None:
+async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_over(
+    lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(new.parts.objects.blocks, "validate", lambda policy: validate(policy, Domains(zones=((3,),))))
     old_row = lost.meta.view.bucket("photos")
     assert old_row
     grant = Grant(id="1", bucket="photos", person="ann", role=GrantRole.READER, purpose=next(iter(Purpose)))
@@ -160,6 +166,46 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     assert (await new.node.ended(first.job)).state is JobState.DONE
     assert not list(progress.status_lines(new.parts))
     assert (await lost.node.run("backup.run", policy="all")).error_code == "repository.not_owner"
+
+
+async def test_new_schedule_of_a_task_keeps_its_time_zone(site: Site) -> None:
+    await schedule_maintenance(site.parts, "vault", "prune", "daily", zone="Europe/Berlin", by="op")
+    await schedule_maintenance(site.parts, "vault", "prune", "weekly", by="op")
+    timetables = [record.value.timetable async for record in schedules(site.parts).each()]
+    assert Timetable(cron="weekly", zone="Europe/Berlin") in timetables
+
+
+async def change_settings(site: Site, values: dict[str, str]) -> None:
+    edits = tuple(SettingEdit(key=key, value=value) for key, value in values.items())
+    await site.meta.control(ChangeSettings(edits=edits, by="op"), deadline=soon())
+
+
+@pytest.mark.parametrize("drill", [False, True])
+async def test_survival_goals_that_the_cluster_meets_come_back_except_in_a_drill(
+    site: Site, new: Site, drill: bool
+) -> None:
+    goals = {"survival.goal": "device", "survival.goal@bucket/photos": "device"}
+    await change_settings(site, goals)
+    await site.back_up()
+    job = await restored(new, **({"drill": "true"} if drill else {}))
+    assert [new.meta.view.topology().setting(key) for key in goals] == ["" if drill else "device"] * 2
+    assert drill or "survival.goal" not in str((await read_restore_record(new.parts, job)).remaining)
+
+
+@pytest.mark.parametrize(("own", "seconds"), [("", 3_600), ("2h", 7_200)])
+async def test_take_over_brings_back_the_approval_delay_but_never_shortens_one(
+    lost: Site, new: Site, own: str, seconds: int
+) -> None:
+    await change_settings(lost, {"approvals.delay": "1h"})
+    await lost.back_up()
+    tasks = (await read_restore_record(new.parts, await restored(new))).remaining
+    assert any("operators before the take-over" in task for task in tasks)
+    assert read_delay_seconds(new.meta.view) == 0
+    if own:
+        await change_settings(new, {"approvals.delay": own})
+    assert (await new.node.run("backup.take_over", repo=ORIGIN)).state is JobState.DONE
+    assert read_delay_seconds(new.meta.view) == seconds
+    assert own or new.meta.view.has_records(ACTIVATION)
 
 
 async def test_sql_views_come_back_only_with_the_accounts(site: Site, new: Site) -> None:
