@@ -56,6 +56,7 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.control.user_state import UserState, list_user_names, read_user_state
 from dwd.meta.core.tx import Reader
 from dwd.meta.document_search import DocumentSearch
+from dwd.meta.restore_targets import RestoreTargets, read_restore_targets
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, VersionedCache
 
@@ -84,6 +85,9 @@ class ControlView:
         self._starts: tuple[Topology, list[bytes]] | None = None
         self._topology = self._prepare_whole(Part.TOPOLOGY, read.topology)
         self._jobs = self._prepare_whole(Part.JOBS, read.live_jobs)
+        self._restore_targets: PreparedCache[None, RestoreTargets] = self.prepare(
+            {Part.JOBS, Part.RECORDS}, lambda _: self._read(read_restore_targets)
+        )
         self._federation = self._prepare_whole(Part.REGIONS, _read_federation)
         self._buckets = self._prepare_rows(Part.BUCKETS, read.bucket)
         self._documents = self._prepare_rows(Part.BUCKETS, _read_documents)
@@ -466,6 +470,10 @@ class ControlView:
     def live_jobs(self) -> tuple[JobRow, ...]:
         """Returns the unfinished jobs, oldest first. The same cached object is returned until a job changes."""
         return self._jobs[None]
+
+    def restore_targets(self) -> RestoreTargets:
+        """Returns the buckets that restores have left incomplete. The object changes with any job or record."""
+        return self._restore_targets[None]
 
     def job(self, job: JobId) -> JobRow | None:
         return self._read(lambda reader: read.job(reader, job)).job

@@ -17,7 +17,7 @@ from dwd.objects.access.decide import BucketRules, Reason, decide_access, decide
 from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.access.texts import fill_variables
 from dwd.objects.authorisation import add_node_facts, build_access_request, require_allowed
-from dwd.objects.context import Context, bucket_info, require_region_not_removed
+from dwd.objects.context import Context, bucket_info, require_buckets_restored, require_region_not_removed
 from dwd.objects.iam.stored_policies import CONDITION_MARKS
 from dwd.objects.values import BucketInfo, Caller
 
@@ -45,6 +45,7 @@ async def list_visible_buckets(
         return ()
     if caller.user:
         require_region_not_removed(context)
+        await require_buckets_restored(context)
     caller = add_node_facts(context, caller)
     request = build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, "")
     decision = decide_cluster_access(request)

@@ -4,7 +4,7 @@ A federation is a set of clusters, called regions, that replicate to each other.
 costs only one lookup of the cached federation config.
 
 Reads, and writes that depend on the existing object, also check whether a backup is being restored. If so, versions
-that are not restored yet are read from the backup.
+that are not restored yet are read from the backup, or the request fails (`dwd.objects.completeness`).
 
 Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`, which discards an upload's
 blocks on failure. Otherwise, a failure of `end_write` could discard the blocks of a committed object.
@@ -22,10 +22,12 @@ from dwd.base.versions import CURRENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.query import Query
 from dwd.objects.authorisation import BucketAccess
+from dwd.objects.completeness import may_learn_of, require_known
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.read_through import answer_from_remote, find_remote, open_seeding, read_through
 from dwd.objects.regions_port import Majority, OtherRegions, require_port
+from dwd.objects.restores_port import find_restores
 from dwd.objects.values import Caller
 
 A = TypeVar("A")
@@ -38,11 +40,14 @@ async def read_at_consistency_level(
 ) -> A:
     """Runs a query about an object version at the request's consistency level.
 
-    Raises the errors of `require_region_can_serve` and `Majority`.
+    Raises the errors of `require_region_can_serve`, `require_known` and `Majority`.
     """
-    meta, restores = context.meta, context.restores.running()
-    if restores and (remote := await restores.find(at.row, key, version, deadline=deadline)):
-        return await answer_from_remote(remote, at.row, key, version, query)
+    meta = context.meta
+    if restores := find_restores(meta.view, context.restores, at.row.name):
+        if remote := await restores.find(at.row, key, version, deadline=deadline):
+            return await answer_from_remote(remote, at.row, key, version, query)
+        if may_learn_of(at, key, version):
+            await require_known(restores, at.row, key, version, deadline=deadline)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
@@ -73,6 +78,7 @@ async def begin_write(
     version: int = CURRENT,
     *,
     blind: bool = False,
+    only_deletes: bool = False,
     deadline: float,
 ) -> Majority | None:
     """Prepares a write at the request's consistency level.
@@ -82,11 +88,14 @@ async def begin_write(
 
     Set `blind` if the write does not depend on the key's current contents. For other writes, the version that a read
     would see is first copied into this region. Without that, a deletion could find nothing to delete, and replication
-    would deliver the object afterward.
+    would deliver the object afterward. Such a write also raises as `require_known` does, unless it `only_deletes`,
+    with no condition. A restore respects that deletion.
     """
-    restores = None if blind else context.restores.running()
-    if restores and (remote := await restores.find(row, key, version, deadline=deadline)):
-        await remote.bring()
+    if not blind and (restores := find_restores(context.meta.view, context.restores, row.name)):
+        if remote := await restores.find(row, key, version, deadline=deadline):
+            await remote.bring()
+        if not only_deletes:
+            await require_known(restores, row, key, version, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
         return None

@@ -52,7 +52,7 @@ from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.region_gate import RegionGate
 from dwd.objects.regions_port import Change, RegionPorts, require_port
-from dwd.objects.restores_port import RestoresSocket
+from dwd.objects.restores_port import RestoresSocket, find_restores
 from dwd.objects.screen_port import Screen
 from dwd.objects.values import BucketInfo, ObjectHeaders, ObjectInfo, ReplicationStatus
 from dwd.runtime.tasks import Tasks
@@ -128,12 +128,22 @@ async def bucket_row(context: Context, bucket: str, *, deadline: float) -> Bucke
     """Returns the bucket's row without authorization. Raises NotFound objects.no_such_bucket.
 
     This node's replica of the control Raft group is checked first. If the bucket is not there, the group is queried,
-    so that a bucket just created through another node is found.
+    so that a bucket just created through another node is found. Raises as `require_buckets_restored` does.
     """
     row = context.meta.view.bucket(bucket)
     if row is None or row.state is not BucketState.ACTIVE:
-        row = await read_current_bucket(context, bucket, deadline=deadline)
+        try:
+            row = await read_current_bucket(context, bucket, deadline=deadline)
+        except NotFound:
+            await require_buckets_restored(context, bucket)
+            raise
     return row
+
+
+async def require_buckets_restored(context: Context, bucket: str = "") -> None:
+    """Raises Unavailable if a restore may have yet to create this bucket. Without a name, it asks about all."""
+    if restores := find_restores(context.meta.view, context.restores, bucket):
+        await restores.require_buckets(bucket)
 
 
 async def read_current_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:

@@ -41,7 +41,9 @@ async def delete(
     """
     row = await authorize_bucket(context, caller, Action.DELETE_OBJECT, bucket, key, deadline=deadline)
     marks = row.versioning is Versioning.ENABLED and precondition == NO_CONDITION
-    majority = await begin_write(context, caller, row, key, blind=marks, deadline=deadline)
+    majority = await begin_write(
+        context, caller, row, key, blind=marks, only_deletes=precondition == NO_CONDITION, deadline=deadline
+    )
     condition = shard_precondition(precondition)
     proposing = propose_write(
         context,

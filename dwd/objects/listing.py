@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.base.ids import stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.meta.core.shard.queries import ListObjects, ListUploads
+from dwd.meta.core.shard.queries import ListAnswer, ListObjects, ListUploads
 from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
+from dwd.objects.completeness import PageExtent, read_whole_page
 from dwd.objects.consistency import begin_listing, require_listable, skipped_prefix
 from dwd.objects.context import ROWS_A_PIECE, Context, collect_yielding, listing_headers, object_info
 from dwd.objects.core.checksums import parse_checksum, parse_checksum_spec
@@ -24,7 +27,7 @@ Such rows are cheap to convert, so yielding more often would cost more than the 
 
 
 async def list_objects(context: Context, caller: Caller, request: ListRequest, *, deadline: float) -> ListPage:
-    """Returns one page of at most LIST_PAGE_MAX items."""
+    """Returns one page of at most LIST_PAGE_MAX items. Raises as `read_whole_page` does."""
     row = await authorize_bucket(context, caller, Action.LIST_BUCKET, request.bucket, deadline=deadline)
     unavailable = await begin_listing(context, caller, row, request.prefix, request.after, deadline=deadline)
     query = ListObjects(
@@ -34,10 +37,20 @@ async def list_objects(context: Context, caller: Caller, request: ListRequest, *
         after=request.after,
         limit=min(request.limit, LIST_PAGE_MAX),
     )
-    answer = await context.meta.list_objects(query, deadline=deadline)
+
+    def measure(page: ListAnswer) -> PageExtent:
+        return PageExtent(
+            prefix=query.prefix,
+            start=query.after and query.after + "\0",
+            last=page.next_after if page.truncated else None,
+            folded=page.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after),
+        )
+
+    read = partial(context.meta.list_objects, query, deadline=deadline)
+    answer = await read_whole_page(context, row, read, measure, with_versions=False, deadline=deadline)
     if unavailable:
-        covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after)
-        require_listable(unavailable, prefixes=covered, last=answer.next_after if answer.truncated else None)
+        extent = measure(answer)
+        require_listable(unavailable, prefixes=extent.folded, last=extent.last)
     batch_size = (
         ROWS_A_PIECE if any(len(row.headers) > LIGHT_BYTES_MAX for row in answer.objects) else LIGHT_ROWS_A_PIECE
     )

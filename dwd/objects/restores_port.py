@@ -2,19 +2,44 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from dwd.base.frozen import frozen
+from dwd.base.limits import KEY_BYTES_MAX
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.view import ControlView
 from dwd.objects.regions_port import RemoteSource
+
+NOT_HERE_YET, OBJECT_LOST = "restore.not_here_yet", "restore.object_lost"
+ALL_VERSIONS = -1
+_ABOVE_ALL_KEYS = "\U0010ffff" * (KEY_BYTES_MAX // 4 + 1)
+
+
+@frozen
+class KeySpan:
+    """The keys from `start` up to, but without, `end`."""
+
+    start: str
+    end: str
 
 
 class Restores(Protocol):
-    """Serves reads of versions that a running restore has not written yet."""
+    """Answers for the versions that restores have not written."""
 
-    def are_running(self) -> bool:
-        """Returns whether a restore is running, so that `find` is worth calling. Uses only local state."""
+    async def require_complete(
+        self, row: BucketRow, spans: Sequence[KeySpan], version: int, *, deadline: float
+    ) -> None:
+        """Raises Unavailable NOT_HERE_YET or OBJECT_LOST if the bucket may lack something in these spans.
+
+        `version` is LATEST for the objects that clients see, ALL_VERSIONS, or the ID of one version.
+        """
+        ...
+
+    async def require_buckets(self, name: str) -> None:
+        """Raises Unavailable NOT_HERE_YET if a restore may have yet to create this bucket. "" stands for all."""
         ...
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
@@ -43,6 +68,12 @@ class RestoresSocket:
 
     port: Restores | None = None
 
-    def running(self) -> Restores | None:
-        """Returns the `Restores` implementation while a restore is running, and otherwise None."""
-        return self.port if self.port is not None and self.port.are_running() else None
+
+def find_restores(view: ControlView, socket: RestoresSocket, bucket: str) -> Restores | None:
+    """Returns the `Restores` implementation if a restore may concern the bucket. It takes one prepared answer."""
+    return socket.port if view.restore_targets().includes(bucket) else None
+
+
+def end_of_prefix(prefix: str) -> str:
+    """Returns a text that sorts after all keys with this prefix, and before all later keys."""
+    return prefix + _ABOVE_ALL_KEYS

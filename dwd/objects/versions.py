@@ -12,7 +12,7 @@ from dwd.base.versions import Lock
 from dwd.base.writers import add_writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersion, DescribeObject, LockVersion
-from dwd.meta.core.shard.queries import HeadObject, ListVersions
+from dwd.meta.core.shard.queries import HeadObject, ListVersions, VersionsAnswer
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.middleware.current import has_current_request, record_audit_change
 from dwd.objects.access.actions import Action
@@ -26,6 +26,7 @@ from dwd.objects.class_retention import (
     retention_classes,
     rules_changed_error,
 )
+from dwd.objects.completeness import PageExtent, read_whole_page
 from dwd.objects.consistency import (
     begin_listing,
     begin_write,
@@ -38,6 +39,7 @@ from dwd.objects.consistency import (
 from dwd.objects.context import Context, collect_yielding, listing_headers, object_info, propose, require_object
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import version_name
+from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
 from dwd.objects.values import Caller, Deletion, ObjectHeaders, ObjectInfo, VersionInfo, VersionPage, VersionRequest
 from dwd.objects.version_ids import resolve_requested_version
 
@@ -59,10 +61,20 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         else 0,
         limit=min(request.limit, LIST_PAGE_MAX),
     )
-    answer = await context.meta.list_versions(query, deadline=deadline)
+
+    def measure(page: VersionsAnswer) -> PageExtent:
+        return PageExtent(
+            prefix=query.prefix,
+            start=query.after_key + "\0" if query.after_key and not after else query.after_key,
+            last=page.next_key if page.truncated else None,
+            folded=page.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key),
+        )
+
+    read = partial(context.meta.list_versions, query, deadline=deadline)
+    answer = await read_whole_page(context, row, read, measure, with_versions=True, deadline=deadline)
     if unavailable:
-        covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key)
-        require_listable(unavailable, prefixes=covered, last=answer.next_key if answer.truncated else None)
+        extent = measure(answer)
+        require_listable(unavailable, prefixes=extent.folded, last=extent.last)
     infos = (
         VersionInfo(
             object=object_info(row, listing_headers(row)),
@@ -101,7 +113,7 @@ async def delete_version(
     if bypass:
         access.require(Action.BYPASS_GOVERNANCE_RETENTION, key)
     name = await resolve_requested_version(context, access.row, key, version, deadline=deadline)
-    majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
+    majority = await begin_write(context, caller, access.row, key, name, only_deletes=True, deadline=deadline)
 
     async def read_row() -> ObjectRow | None:
         return (await context.meta.read(HeadObject(bucket=bucket, key=key, version=name), deadline=deadline)).object
@@ -161,7 +173,10 @@ async def update_headers(
     query = HeadObject(bucket=bucket, key=key, version=name)
     try:
         majority = await begin_write(context, caller, access.row, key, name, deadline=deadline)
-    except Conflict:  # this reveals that another region has the object, which not everybody may learn
+    except (Conflict, Unavailable) as error:
+        if isinstance(error, Unavailable) and error.code not in {NOT_HERE_YET, OBJECT_LOST}:
+            raise
+        # The error reveals that another region or a backup has the object, which not everybody may learn.
         access.authorize_object(
             action,
             key,

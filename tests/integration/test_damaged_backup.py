@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import Cluster
@@ -53,8 +54,11 @@ def test_cluster_is_ready_and_names_what_it_lacks(make_cluster: Callable[..., Cl
         assert new.dwctl("backup", "proof", job).good().json["proof"]["damaged_files"] == [f"packs/{pack.name}"]
         (entry,) = map(json.loads, new.dwctl("backup", "missing", job).exits(1).out.splitlines())
         s3 = client_at(keys, made["s3"]["endpoint"])
-        listed = {row["Key"] for row in s3.list_objects_v2(Bucket="photos")["Contents"]}
-        assert (objects.keys() - listed, entry["version"]) == ({entry["key"]}, "null")
+        assert entry["version"] == "null"
+        with pytest.raises(ClientError, match=f"ObjectLost.*'{entry['key']}' was lost"):
+            s3.list_objects_v2(Bucket="photos")
+        with pytest.raises(ClientError, match="ObjectLost"):
+            s3.get_object(Bucket="photos", Key=entry["key"])
 
         new.dwctl("backup", "repo", "attach", "copy", str(copy), "--identity", identity).good()
         new.dwctl("restore", "origin", "--yes").good()

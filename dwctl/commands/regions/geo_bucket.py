@@ -84,9 +84,10 @@ def bucket(
 
 
 def _print_notes(sink: Output, name: str, info: bucket_regions_pb2.BucketRegionsInfo, before: set[str]) -> None:
-    if set(info.regions) != before:
-        sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
+    if added := ", ".join(sorted(set(info.regions) - before)):
+        sink.note(f"listings in {added} fail until the bucket has arrived there")
     if removed := ", ".join(sorted(before - set(info.regions))):
+        sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
         sink.note(
             f"copies stay in {removed} for regions.leave_grace, or until their locks end; "
             f"to delete the unlocked ones now, run `dwctl geo drop-copies {name}` there"

@@ -49,6 +49,8 @@ BY_CODE = {
     "geo.no_federation": S3Error("NotImplemented", 501),
     "objects.kms_unavailable": S3Error("ServiceUnavailable", 503),
     "geo.not_here_yet": S3Error("ServiceUnavailable", 503),
+    "restore.not_here_yet": S3Error("ServiceUnavailable", 503),
+    "restore.object_lost": S3Error("ObjectLost", 503),
     "restore.locks_unknown": S3Error("ServiceUnavailable", 503),
     "backup.deleted_keys": S3Error("ServiceUnavailable", 503),
     "geo.relearning": S3Error("ServiceUnavailable", 503),

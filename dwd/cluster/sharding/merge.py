@@ -55,8 +55,8 @@ class MergeKind:
             hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
             raise Conflict(SHARD_BUSY, "an undo or a restore is in progress, and a merge would make it fail", hint=hint)
         if steps.meta.view.has_records(UNFINISHED_RESTORES):
-            message = "a restore is unfinished, and a merge would lose track of objects deleted since it started"
-            raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")
+            message = "a restore is unfinished or incomplete, and a merge would lose track of later deletions"
+            raise Conflict(SHARD_BUSY, message, hint="finish or abandon it; `dwctl status` names it")
         counts = [await steps.meta.read_group(shard, GetCounts(), deadline=steps.soon()) for shard in (left, right)]
         objects, blocks = sum(shard.objects for shard in counts), sum(shard.blocks for shard in counts)
         large = objects > MERGED_OBJECTS_MAX or blocks > BLOCKS_MAX

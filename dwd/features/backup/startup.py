@@ -5,20 +5,20 @@ Each check imports its implementation only when it is first needed.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from dwd.base.ids import NodeId
 from dwd.features.backup.context import DrContext, dr_context
 from dwd.features.backup.inspections import Inspection
-from dwd.features.backup.usage import has_restores, is_restore_running, starts_from_backup
+from dwd.features.backup.usage import has_restores, starts_from_backup
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.buckets import require_restored
 from dwd.objects.regions_port import RemoteSource
-from dwd.objects.restores_port import Restores
+from dwd.objects.restores_port import KeySpan, Restores
 from dwd.runtime import lazy
 
 _RESTORES = "dwd.features.backup.wiring:instant_restores"
@@ -53,13 +53,16 @@ class LazyRestores:
     def __init__(self, context: FeatureContext) -> None:
         self._context = context
 
-    def are_running(self) -> bool:
-        """Returns whether a restore job is running."""
-        return is_restore_running(self._context)
-
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
-        restores = await self._load()
-        return await restores.find(row, key, version, deadline=deadline) if restores.are_running() else None
+        return await (await self._load()).find(row, key, version, deadline=deadline)
+
+    async def require_complete(
+        self, row: BucketRow, spans: Sequence[KeySpan], version: int, *, deadline: float
+    ) -> None:
+        await (await self._load()).require_complete(row, spans, version, deadline=deadline)
+
+    async def require_buckets(self, name: str) -> None:
+        await (await self._load()).require_buckets(name)
 
     async def cover(self, row: BucketRow, key: str) -> bool:
         """Returns whether a running or unfinished restore includes this object key."""

@@ -27,6 +27,7 @@ from dwd.features.backup.repository.targets.as_of import AS_OF
 from dwd.features.backup.restore import records
 from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import Restoration, restorations
+from dwd.features.backup.restore.outcome import rename_repo
 from dwd.features.backup.restore.progress import why_pending
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.sources import Sources
@@ -167,7 +168,8 @@ class TakeOverKind:
         if is_earlier_state:
             return
         others = [entry async for entry in repos(dr).each() if entry.name != name and not entry.value.read_only]
-        if any(repos(dr).decrypt_secret(entry) == secret for entry in others):
+        if original := next((entry for entry in others if repos(dr).decrypt_secret(entry) == secret), None):
+            await rename_repo(dr, job.fence, name, original.name)
             await remove_repo(dr, name)
         else:
             await self._become_writer(attached.value.location, secret)

@@ -25,11 +25,13 @@ from dwd.features.backup.restore import progress
 from dwd.features.backup.restore.attempts import AttemptSweeper
 from dwd.features.backup.restore.bootstrap import BootstrapSpec, BootstrapWorker
 from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
+from dwd.features.backup.restore.gaps import find_unfinished
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.schedules import Scheduler
 from dwd.features.backup.take_over import TakeOverKind
 from dwd.features.context import FeatureContext, per_node
+from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.kinds import JobKind
 from dwd.net.keys.node_encryption import decrypt_box
 from dwd.net.pki.identity import Identity
@@ -45,7 +47,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         GrpcRestorePeers(context),
         partial(release_replaced_blocks, dr),
     )
-    run = RunKind(dr, GrpcPeers(context))
+    run = RunKind(dr, GrpcPeers(context), partial(find_unfinished, dr))
     return run, restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
 
 
@@ -91,9 +93,9 @@ async def backup_warning(context: FeatureContext) -> str:
 def instant_restores(context: FeatureContext) -> InstantRestores:
     """Builds the node's `InstantRestores`, which reads objects from a backup while they are still being restored.
 
-    It replaces the placeholder `LazyRestores`. Requests then call `InstantRestores` directly, even after a restore has
-    ended, so that it can close the backup that the restore used.
+    It replaces the placeholder `LazyRestores`. The backup that a restore has used is closed once it is not needed.
     """
     dr = dr_context(context)
     dr.objects.restores.port = restores = InstantRestores(restore_sources(context))
+    dr.meta.view.watch(restores.sources.forget_ended, frozenset({Part.JOBS, Part.RECORDS}))
     return restores

@@ -30,7 +30,7 @@ from dwd.objects.attribution import identify_job
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.class_retention import retention_classes
-from dwd.objects.read_through import open_seeding
+from dwd.objects.completeness import is_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import Pacer
 
@@ -66,7 +66,7 @@ def _describe_pending_writes(view: ControlView, bucket: str, job: JobId) -> str:
             arguments = {argument.name: argument.value for argument in other_job.arguments}
             if (arguments.get("to_bucket") or arguments.get("bucket", "")) in {"", bucket}:
                 return f"restore job {job_name(other_job.job)} may still write objects to {bucket}"
-    if (federation := view.federation()) and open_seeding(view, federation.own, view.replication(bucket), bucket):
+    if is_seeding(view, bucket):
         return f"other regions are still sending existing objects of {bucket}"
     return ""
 

@@ -29,6 +29,7 @@ from dwd.meta.bucket_groups import has_member
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import GetCursor, SetCursor
+from dwd.objects.completeness import is_being_filled
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of
@@ -190,6 +191,10 @@ class LifecycleWorker:
 
     def _list_led_shards(self, bucket: str) -> Sequence[GroupId]:
         holders = self._meta.holders(bucket) if self._has_current_replica(bucket) else ()
+        if holders and is_being_filled(self._meta.view, bucket):
+            # A delete marker that seems to be alone may hide versions that have yet to arrive.
+            self._postponed.add(bucket)
+            return []
         return [group for group in holders if self._meta.leads(group)]
 
     def _read_bucket_rules(self, name: str, known: Ruled | None) -> Ruled | None:

@@ -63,7 +63,7 @@ class SeedKind:
         )
         estimates = tuple(line for _, line in source_estimates)
         if arguments:
-            danger = f"listings in {name} will miss the objects that have not arrived"
+            danger = f"listings in {name} will fail until their bucket has arrived, and omit what its source has lost"
             warning = job_spec.require_force("failover.not_seeded", danger, "wait for seeding to finish", force=force)
             return JobPlan(steps=(SERVE,), estimates=estimates, warnings=(warning,))
         return JobPlan(

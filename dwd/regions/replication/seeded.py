@@ -139,6 +139,8 @@ class SeedWatch:
         pending = await read_backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
         mark = ask.mark or head
         sent = not any(backlog.region == asking.number and backlog.oldest <= mark for backlog in pending)
+        if view.restore_targets().is_unfinished(row.name):  # this region has yet to get the objects itself
+            return SeededAnswer(mark=0, sent=False, whole=False)
         return SeededAnswer(
             mark=mark if seeded else 0, sent=sent, whole=seeded and settings.is_full_replica(federation.own)
         )

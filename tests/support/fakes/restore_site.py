@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
-from dwd.base.errors import NotFound
+from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import JobId
 from dwd.features.backup.catalogue.entries import Policy, Repo, policies, repos
 from dwd.features.backup.catalogue.lookup import require_repo
@@ -68,6 +68,13 @@ class Site:
         except NotFound:
             return None
         return b"".join([bytes(chunk) async for chunk in opened.chunks()])
+
+    async def try_get(self, key: str, **more: Any) -> bytes | str | None:
+        """Works like `get`, but returns the code of a 503."""
+        try:
+            return await self.get(key, **more)
+        except Unavailable as error:
+            return error.code
 
     async def delete(self, key: str) -> None:
         await self.objects.delete(OWNER, "photos", key, deadline=soon())

@@ -26,9 +26,9 @@ from dwd.base.slo.objectives import default_objectives
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.reports import Report, Reports
-from dwd.features.backup.restore.core.spec import KIND as RESTORE
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.restore_targets import RestoreTargets
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.store.meter import Meter
 from dwd.net.http.sockets import open_listening_sockets
@@ -200,7 +200,7 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
             ("replication", replace(usual, rpo_guard=RpoGuard.REFUSE, rpo_seconds=60)),
             ("get_strong_config", object()),
             ("federal_quota", object()),
-            ("live_jobs", (SimpleNamespace(kind=RESTORE),)),
+            ("restore_targets", RestoreTargets(unfinished=frozenset(), affected=frozenset({name}))),
             ("bucket", None),
         ):
             with monkeypatch.context() as patch:

@@ -72,6 +72,9 @@ _PUBLIC_CODES = frozenset(
         "geo.relearning",
         "geo.strong_changing",
         "geo.undecided",
+        "geo.not_here_yet",
+        "restore.not_here_yet",
+        "restore.object_lost",
     }
 )
 """The codes of errors whose details are shown to applications, and not only to operators.

@@ -10,7 +10,7 @@ Invariant: changes are trimmed from the shards' changelogs only after a manifest
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -59,6 +59,7 @@ from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_dig
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_manifest_or_stub
@@ -71,6 +72,7 @@ from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.records import zero_padded_name
+from dwd.objects.completeness import is_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 
 _log = structlog.get_logger("dwd.dr")
@@ -92,8 +94,11 @@ class RunKind:
 
     name = RUN_KIND
 
-    def __init__(self, dr: DrContext, peers: Peers | None = None) -> None:
-        self._dr, self._cursors, self._peers = dr, policy_cursors(dr), peers
+    def __init__(
+        self, dr: DrContext, peers: Peers | None = None, find_restore: Callable[[Scope], JobId | None] = lambda _: None
+    ) -> None:
+        """`find_restore` returns a restore that has yet to write some part of a scope."""
+        self._dr, self._cursors, self._peers, self._find_restore = dr, policy_cursors(dr), peers, find_restore
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
@@ -242,6 +247,9 @@ class RunKind:
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
             )
+        if reason := await self._explain_gap(manifest.scope):
+            message = f"backup {manifest.id} may lack objects, because {reason}"
+            raise Corrupt("backup.incomplete", message, hint="run the backup again once that is over")
         caveat = self._warn_of_strong_buckets(manifest.scope.bucket)
         if manifest.unsaved:
             loss = record.value.loss
@@ -258,6 +266,18 @@ class RunKind:
         job.conclude(
             f"Backup {manifest.id} contains {counted(manifest.versions, 'version')} ({held}); {added} written.{caveat}"
         )
+
+    async def _explain_gap(self, scope: Scope) -> str:
+        """Returns why the cluster itself has only a part of the scope, or an empty string."""
+        view = self._dr.meta.view
+        if restore := self._find_restore(scope):
+            return f"restore {job_name(restore)} has not finished"
+        if view.federation() is not None:
+            for name in [scope.bucket] if scope.bucket else [row.name async for row in view.iter_buckets()]:
+                with suppress(VersionRefused):  # the settings of a later release must not fail a backup
+                    if is_seeding(view, name):
+                        return f"bucket {name} is still being copied to this region"
+        return ""
 
     def _warn_of_strong_buckets(self, bucket: str) -> str:
         """Returns a warning that names the strongly consistent buckets in the backup, or an empty string.

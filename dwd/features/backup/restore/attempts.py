@@ -2,7 +2,8 @@
 
 A tracker is a list, in each metadata shard, of the object versions that clients have changed. Each restore job has its
 own tracker until the job ends. All attempts at one restore also share a second tracker, which records only deletions.
-The shared tracker is closed when the restore finishes, or KEPT_DAYS after the last attempt.
+The shared tracker is closed when the restore finishes or is abandoned, and after a loss once that is made up for or
+accepted. Until then the records keep the target from looking complete (`dwd.features.backup.restore.gaps`).
 
 Invariant: a retry never relies on a tracker that has missed deletions. The shared tracker is closed early if it exceeds
 a limit. Before that, the first attempt is marked as `untracked`, which makes a retry refuse to resume it.
@@ -19,9 +20,9 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_m
 from dwd.base.units import DAY_MS
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import VersionName
-from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, parse_spec
+from dwd.features.backup.restore.core.spec import ATTEMPT_KIND, RestoreSpec, VersionChoice, parse_spec
 from dwd.features.backup.restore.core.spec import KIND as JOB_KIND
-from dwd.features.backup.restore.history import Earlier, read_restore_record, restorations
+from dwd.features.backup.restore.history import Earlier, incomplete_restores, read_restore_record, restorations
 from dwd.features.backup.restore.version_lists import expire_lists
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.fencing import Fence
@@ -32,6 +33,7 @@ from dwd.runtime.worker import Progress
 
 KIND = ATTEMPT_KIND
 KEPT_DAYS = 7
+"""How long to keep a failed attempt on which no answer to a client depends."""
 SETTLE_MS = 60_000
 """How long to keep a completed attempt after its job ends. After this time, nothing can reopen its tracker."""
 RESTORES_MAX = 8
@@ -63,6 +65,8 @@ class Attempt:
     written: Written | None = None
     bytes_per_second: int | None = None
     """The bandwidth limit, if it was changed after the job was started."""
+    has_ended: bool = False
+    """Whether the restore has ended with a loss. Its tracker then tells deleted objects from lost ones."""
 
 
 def shards_of(dr: DrContext, spec: RestoreSpec) -> tuple[GroupId, ...]:
@@ -101,7 +105,7 @@ async def find_earlier_attempts(dr: DrContext, spec: RestoreSpec, *, before: Job
         record = await restorations(dr).find(zero_padded_name(attempt.job))
         if record and record.value.ended_unix_ms:
             continue
-        if attempt.untracked:
+        if attempt.untracked and spec.versions is not VersionChoice.NONE:
             message = f"client deletions since {job_name(attempt.job)} are no longer tracked: {attempt.untracked}"
             raise SafetyRefused(
                 "restore.untracked", message, hint="pass --fresh, which also restores the deleted objects"
@@ -152,16 +156,29 @@ def get_bandwidth(dr: DrContext, job: JobId, spec: RestoreSpec) -> int:
     return spec.bytes_per_second
 
 
+def list_attempts(dr: DrContext) -> list[Attempt]:
+    """Returns all recorded attempts, oldest first, from this node's copy of the cluster state."""
+    view = dr.meta.view
+    return [entry.value for entry in _attempts(dr).read_local(view)] if view.has_records(KIND) else []
+
+
 def list_open_restores(dr: DrContext) -> list[Attempt]:
     """Returns the last attempt at each running or unfinished restore, from this node's copy of the cluster state."""
-    view = dr.meta.view
-    known = {entry.value.job: entry.value for entry in _attempts(dr).read_local(view)} if view.has_records(KIND) else {}
+    view, known = dr.meta.view, {attempt.job: attempt for attempt in list_attempts(dr)}
     for row in view.live_jobs():
         if row.kind == JOB_KIND and row.job not in known:
             arguments = {argument.name: argument.value for argument in row.arguments}
             known[row.job] = Attempt(job=row.job, arguments=arguments, created=row.created, tracker=row.job)
-    last = {attempt.tracker: attempt for attempt in known.values()}.values()
+    last = [attempt for attempt in {each.tracker: each for each in known.values()}.values() if not attempt.has_ended]
     return [attempt for attempt in last if (job := view.job(attempt.job)) is None or job.state is not JobState.DONE]
+
+
+async def keep_tracker(dr: DrContext, job: JobId, fence: Fence) -> None:
+    """Marks the attempt of a restore that ends with a loss, so that its deletions stay tracked. It is idempotent."""
+    if known := await _attempts(dr).find(name := zero_padded_name(job)):
+        same = [record.value async for record in _attempts(dr).each() if record.value.tracker == known.value.tracker]
+        untracked = next((attempt.untracked for attempt in same if attempt.untracked), "")
+        await _attempts(dr).put(name, replace(known.value, has_ended=True, untracked=untracked), fence=fence)
 
 
 async def end_attempt(dr: DrContext, job: JobId) -> None:
@@ -226,12 +243,19 @@ class AttemptSweeper:
     async def _expire(self, same: Sequence[Attempt]) -> None:
         """Ends one restore's expired attempts. The oldest ends last, because it records when change tracking began."""
         dr = self._dr
-        for attempt in (*same[1:], same[0]):
+        for attempt in same[1:-1] if await self._leaves_gap(same[-1]) else (*same[1:], same[0]):
             row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(zero_padded_name(attempt.job))
             kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
             if dr.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
                 return
             await end_attempt(dr, attempt.job)
+
+    async def _leaves_gap(self, last: Attempt) -> bool:
+        """Returns whether the target of a restore, whose last attempt this is, still lacks objects."""
+        dr, name = self._dr, zero_padded_name(last.job)
+        if (record := await restorations(dr).find(name)) and record.value.ended_unix_ms:
+            return await incomplete_restores(dr).find(name) is not None
+        return parse_spec(last.arguments).fills_target
 
 
 async def _close_tracker(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:

@@ -184,6 +184,11 @@ def restorations(dr: DrContext) -> Records[Restoration]:
     return dr.records("backup.restored", Restoration)
 
 
+def find_local_record(dr: DrContext, job: JobId) -> Restoration | None:
+    """Returns a restore's record from this node's copy of the cluster state."""
+    return next((kept.value for kept in restorations(dr).read_local(dr.meta.view, zero_padded_name(job))), None)
+
+
 async def read_restore_record(dr: DrContext, job: JobId) -> Restoration:
     """Returns a restore's record. Raises NotFound unless the job is a restore that has chosen its recovery point."""
     record = await restorations(dr).find(zero_padded_name(job))

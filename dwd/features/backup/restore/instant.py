@@ -1,7 +1,7 @@
 """Serves reads from the backup repository while a restore runs, for object versions that are not yet in the cluster.
 
-It also looks up the object locks of those versions in the backup. It does so even if the restore serves no reads or has
-stopped unfinished.
+It also looks up the object locks of those versions in the backup, and refuses answers that would leave them out. It
+does both even if the restore serves no reads or has stopped unfinished.
 
 Invariant: a version is served from the backup only while its metadata shard would still let the restore write it. The
 shard refuses versions that a client has deleted, so those never reappear.
@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 from array import array
 from bisect import bisect_right
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import cached_property
@@ -22,12 +22,14 @@ from dwd.base.errors import Corrupt, DwError, InvariantViolation, StorageFailed,
 from dwd.base.ids import GroupId, job_name
 from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.control_kinds import PENDING_RESTORES
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.core.rows import sort_key, sort_prefix
 from dwd.features.backup.repository.spool import END
 from dwd.features.backup.restore.attempts import Attempt, list_open_restores
 from dwd.features.backup.restore.core.items import Item, fit_to_bucket
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
+from dwd.features.backup.restore.gaps import Gap, GapSearch, list_gaps
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
@@ -41,17 +43,21 @@ from dwd.features.backup.restore.version_writer import (
 )
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.state import Part
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import InspectVersions, SoughtVersion
 from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.versioned_cache import PreparedCache
 from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_through import remote_row
 from dwd.objects.regions_port import RemoteSource
+from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, KeySpan
+from dwd.objects.version_ids import latest_version_selector
 from dwd.regions.replication import payload_codec
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
@@ -63,21 +69,75 @@ class InstantRestores:
 
     def __init__(self, sources: Sources) -> None:
         self.sources, self._dr = sources, sources.dr
-        self._seen: tuple[JobRow, ...] = ()
-        self._running: list[tuple[JobRow, RestoreSpec]] = []
+        view = self._dr.meta.view
+        self._running = view.prepare({Part.JOBS}, self._list_running)
+        self._gaps: PreparedCache[None, list[Gap]] = view.prepare(
+            {Part.JOBS, Part.RECORDS}, lambda _: list_gaps(self._dr)
+        )
 
-    def are_running(self) -> bool:
-        """Returns whether any restore job is currently restoring settings or objects."""
-        live = self._dr.meta.view.live_jobs()
-        if live is not self._seen:
-            self.sources.forget_ended()
-            placing = (job for job in live if job.kind == KIND and job.step_name in {SETTINGS, OBJECTS})
-            self._seen, self._running = live, [(job, parse_spec(_arguments(job))) for job in placing]
-        return bool(self._running)
+    def _list_running(self, _: None) -> list[tuple[JobRow, RestoreSpec]]:
+        """Returns the jobs that are restoring settings or objects."""
+        jobs = (job for job in self._dr.meta.view.live_jobs() if job.kind == KIND)
+        return [(job, parse_spec(_arguments(job))) for job in jobs if job.step_name in {SETTINGS, OBJECTS}]
+
+    async def require_complete(
+        self, row: BucketRow, spans: Sequence[KeySpan], version: int, *, deadline: float
+    ) -> None:
+        """Raises Unavailable if a restore has not written something that belongs in these spans."""
+        key = spans[0].start if len(spans) == 1 and spans[0].end == spans[0].start + "\0" else None
+        for gap in self._gaps[None]:
+            if not gap.concerns(row) or not (ranges := gap.list_saved_ranges(row.name, spans)):
+                continue
+            if key is not None and await self._is_present(row, key, version, deadline):
+                return
+            subject = f"an object of bucket {row.name}" if key is None else f"object {key!r}"
+            doubt = gap.make_error(subject, is_certain=False)
+            async with _as_retryable(self._dr, deadline, doubt), asyncio.timeout(deadline - self._dr.clock.monotonic()):
+                error = await self._search(gap, row, ranges, version, key, doubt)
+            if error:
+                raise error
+
+    async def _is_present(self, row: BucketRow, key: str, version: int, deadline: float) -> bool:
+        if version == ALL_VERSIONS:
+            return False
+        name = latest_version_selector(row) if version == LATEST else version
+        own = (await self._dr.meta.read(HeadObject(bucket=row.name, key=key, version=name), deadline=deadline)).object
+        return own is not None and not (own.marker and version == LATEST)
+
+    async def _search(
+        self,
+        gap: Gap,
+        row: BucketRow,
+        ranges: Sequence[tuple[VersionName, VersionName]],
+        version: int,
+        key: str | None,
+        doubt: Unavailable,
+    ) -> Unavailable | None:
+        """Returns the error for the first thing that is missing, or `doubt` if that is unknown."""
+        search = GapSearch(gap, await self.sources.get_current_source(gap.job, gap.arguments), row)
+        if await search.is_foreign():
+            return None
+        for after, last in ranges:
+            if item := await search.find_missing(after, last, version):
+                return gap.make_error(f"{'object' if version == LATEST else 'a version of'} {item.slot.key!r}")
+            if await search.has_lost_names(after, last) and not (key and await search.was_deleted(key)):
+                if gap.stopped is not None and not gap.has_unknown_names:
+                    self.sources.forget(gap.job)  # the repository may only be away, or it may have been repaired
+                return doubt
+        return None
+
+    async def require_buckets(self, name: str) -> None:
+        """Raises Unavailable if a restore may have yet to create this bucket, or any if `name` is empty."""
+        gaps = [gap for gap in self._gaps[None] if gap.spec.target.bucket in {"", name}]
+        for gap in gaps:
+            if not gap.has_buckets:
+                raise gap.make_error(f"bucket {name}" if name else "a bucket", is_certain=False)
+        if not gaps and self._dr.meta.view.has_records(PENDING_RESTORES):
+            raise Unavailable(NOT_HERE_YET, "this cluster has yet to be restored", hint="see `dwctl status`")
 
     async def find(self, row: BucketRow, key: str, version: int, *, deadline: float) -> RemoteSource | None:
         """Returns a source that serves the version from a backup, if a running restore has yet to write it."""
-        for job, spec in self._running:
+        for job, spec in self._running[None]:
             reads_through = (spec.instant or row.created > job.created) and spec.versions in {
                 VersionChoice.ALL,
                 VersionChoice.LATEST,
@@ -116,7 +176,7 @@ class InstantRestores:
                 if view.stamp < version < DISPLACED:
                     # Another attempt may choose a later backup, and only that knows the version's lock.
                     message = "the version is missing and is newer than the backup used by an unfinished restore"
-                    raise Unavailable("restore.not_here_yet", message, hint="finish or abandon the restore")
+                    raise Unavailable(NOT_HERE_YET, message, hint="finish or abandon the restore")
         return None
 
     async def has_unplaced(self, row: BucketRow, *, deadline: float) -> bool:
@@ -260,7 +320,7 @@ def _make_locks_unknown_error(attempt: Attempt) -> Unavailable:
 
 
 def _make_still_restoring_error() -> Unavailable:
-    return Unavailable("restore.not_here_yet", "the object is still being restored from a backup", hint="try again")
+    return Unavailable(NOT_HERE_YET, "the object is still being restored from a backup", hint="try again")
 
 
 def _arguments(job: JobRow) -> dict[str, str]:

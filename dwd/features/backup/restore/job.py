@@ -8,7 +8,9 @@ from functools import partial
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.errors import (
+    Conflict,
     Corrupt,
     DwError,
     NotFound,
@@ -16,7 +18,7 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
-from dwd.base.ids import JobId, Stamp, job_name
+from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
 from dwd.base.units import format_bytes
 from dwd.features.backup.catalogue import repo_lock
@@ -31,6 +33,7 @@ from dwd.features.backup.restore.completion import dismiss_completed
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
 from dwd.features.backup.restore.duration import describe_duration
+from dwd.features.backup.restore.gaps import GAPS_MAX, list_gaps
 from dwd.features.backup.restore.history import Proof, Restoration
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.item_step import process_items, save_position
@@ -125,11 +128,19 @@ class RestoreKind:
 
     async def _plan(self, spec: RestoreSpec, view: SalvageView) -> JobPlan:
         earlier = await attempts.find_earlier_attempts(self._dr, spec)
+        self._require_room(spec)
         source = Source(self._dr, spec, view, job=JobId(0), started=FOR_EVER, earlier=earlier)
         plan = await plan_restore(source, partial(describe_duration, source, self._peers))
         damage = (view.describe_later_damage(), *view.doubts, *(lost.error.message for lost in view.losses))
         losses = truncate_notes([f"THE REPOSITORY IS DAMAGED: {line}" for line in dict.fromkeys(damage) if line])
         return replace(plan, estimates=(*plan.estimates, *losses, *await self._find_losses(spec)))
+
+    def _require_room(self, spec: RestoreSpec) -> None:
+        """Raises Conflict if there are too many open restores to add one. None of them may be forgotten."""
+        gaps = list_gaps(self._dr)
+        if len(gaps) >= GAPS_MAX and spec.fills_target and not any(gap.spec.is_same_restore(spec) for gap in gaps):
+            message = f"{len(gaps)} restores are running, unfinished or incomplete"
+            raise Conflict("restore.too_many", message, hint="finish or abandon some; `dwctl status` names them")
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
         """Starts tracking client changes when the job is queued (see `Queued`).
@@ -185,12 +196,11 @@ class RestoreKind:
                 "the restored data does not match the root hash of the backup",
                 hint="run the restore again",
             )
-        for attempt in (*record.earlier.jobs, job.id):
-            await attempts.end_attempt(self._dr, attempt)
-        has_loss = outcome.has_loss(record, proof)
+        has_loss, spec = outcome.has_loss(record, proof), parse_spec(job.arguments)
         record = replace(record, ended_unix_ms=self._dr.clock.unix_ms(), arguments=job.arguments if has_loss else {})
         await history.save_restore_record(self._dr, job, record)
-        await outcome.update_status(self._dr, job.fence, record, proof, spec := parse_spec(job.arguments))
+        await outcome.update_status(self._dr, job.fence, record, proof, spec)
+        await self._end_attempts(job, record, keeps_tracker=has_loss and spec.fills_target)
         notes = await dismiss_completed(self._dr, job, record) if spec.is_selective else []
         await history.trim_restore_records(self._dr)
         if has_loss:
@@ -216,6 +226,16 @@ class RestoreKind:
         notes += await self._release_replaced_blocks(job, spec, proof)
         _log.info("restore verified", job=job_name(job.id), repo=record.repo, backup=record.backup)
         job.conclude("; ".join((result, *(f"TO DO: {task}" for task in record.remaining), *notes, *record.notes)))
+
+    async def _end_attempts(self, job: RunningJob, record: Restoration, *, keeps_tracker: bool) -> None:
+        """Call it after any loss is recorded, so that the target never looks complete in between."""
+        dr, ended = self._dr, record.earlier.jobs
+        if keeps_tracker and dr.meta.version(CONTROL_GROUP) >= gates.LOSS_TRACKERS:
+            await attempts.keep_tracker(dr, job.id, job.fence)
+        else:
+            ended = (*ended, job.id)
+        for attempt in ended:
+            await attempts.end_attempt(dr, attempt)
 
     async def _release_replaced_blocks(self, job: RunningJob, spec: RestoreSpec, proof: Proof) -> list[str]:
         has_replaced = proof.repaired or (spec.only_repairs and proof.proven)

@@ -109,7 +109,7 @@ async def _find_missing(
         is_lacking |= may_be_unreadable and bool(item.listed_as)  # a read cannot tell whether it has its redundancy
         if not is_lacking and not (may_be_unreadable and not await _is_readable(source, item, state)):
             return None
-        reason = "the cluster lacks it" if with_restorable else await _explain(source, item.saved)
+        reason = "the cluster lacks it" if with_restorable else await explain_absence(source, item.saved)
         return describe_version(item.saved, reason) if reason else None
 
     checked = await map_concurrent(zip(items, states, shown, strict=True), check, at_once=VERSIONS_AT_ONCE)
@@ -136,7 +136,7 @@ async def _is_readable(source: Source, item: Item, state: InspectedVersion) -> b
     return False
 
 
-async def _explain(source: Source, saved: SavedVersion) -> str:
+async def explain_absence(source: Source, saved: SavedVersion) -> str:
     """Returns why the repository cannot supply a version, or "" if it can."""
     if saved.lacks_data:
         return saved.damage.message if saved.damage else "its data was unreadable at backup time"

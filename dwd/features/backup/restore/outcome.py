@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterator
+from dataclasses import replace
 
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import Stamp, job_name, stamp_from_unix_ms
@@ -12,11 +13,18 @@ from dwd.features.backup.catalogue.lookup import advise_on_repo, read_written_st
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.features.backup.repository.salvage.view import SalvageView
-from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time, parse_spec
+from dwd.features.backup.restore.core.spec import (
+    RestoreSpec,
+    VersionChoice,
+    format_abandon_command,
+    format_stamp_time,
+    parse_spec,
+)
 from dwd.features.backup.restore.history import (
     Incomplete,
     Proof,
     Restoration,
+    find_local_record,
     incomplete_restores,
     list_incomplete_restores,
     restorations,
@@ -24,7 +32,7 @@ from dwd.features.backup.restore.history import (
 from dwd.meta.core.fencing import Fence
 from dwd.meta.records import zero_padded_name
 
-INCOMPLETE_KEPT_MAX = 8
+PERIODS_MAX = 8
 NEEDS_REVIEW = "users and settings need a review"
 REMARKS_CHARACTERS_MAX = 1_200
 """How much of the notes an error repeats. A job's error is cut at 4 KiB, and its hint comes last."""
@@ -67,10 +75,9 @@ async def update_status(dr: DrContext, fence: Fence, record: Restoration, proof:
             only_latest=spec.versions is VersionChoice.LATEST,
             summary="; ".join(_summarize(record, proof)),
             outdated_until=record.recovered if proof.damage.has_lost_names or record.lost_changes else 0,
-            without_settings=periods[-INCOMPLETE_KEPT_MAX:] if record.doubts else (),
+            without_settings=periods[-PERIODS_MAX:] if record.doubts else (),
         )
         await incomplete_restores(dr).put(zero_padded_name(record.job), entry, fence=fence)
-        await incomplete_restores(dr).trim(INCOMPLETE_KEPT_MAX, fence=fence)
 
 
 async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec, recovered: Stamp | None = None) -> None:
@@ -85,6 +92,12 @@ async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec, rec
             await incomplete_restores(dr).remove(record.name, fence=fence)
 
 
+async def rename_repo(dr: DrContext, fence: Fence, old: str, new: str) -> None:
+    """Makes the incomplete restores from a repository refer to its new name, so that their losses stay known."""
+    for entry in [entry async for entry in incomplete_restores(dr).each() if entry.value.repo == old]:
+        await incomplete_restores(dr).put(entry.name, replace(entry.value, repo=new), fence=fence)
+
+
 def is_covered(entry: Incomplete, spec: RestoreSpec) -> bool:
     """Returns whether a restore goes through all that an incomplete one went through, or accepts its loss."""
     has_versions = entry.only_latest or spec.versions is not VersionChoice.LATEST
@@ -94,10 +107,12 @@ def is_covered(entry: Incomplete, spec: RestoreSpec) -> bool:
 def describe_incomplete_restores(dr: DrContext) -> Iterator[str]:
     """Yields a line for the cluster's status about each incomplete restore."""
     for entry in list_incomplete_restores(dr):
-        job = job_name(entry.job)
+        job, place = job_name(entry.job), {"bucket": entry.target.bucket, "prefix": entry.target.prefix}
+        record = find_local_record(dr, entry.job)
+        accept = format_abandon_command({**(record.arguments if record else place), "repo": entry.repo})
         yield (
             f"{job} is incomplete ({entry.summary}); run `dwctl backup missing {job}`, and restore the rest from a "
-            f"good copy, or accept the loss with `dwctl restore {entry.repo} --versions none`"
+            f"good copy, or accept the loss with `{accept}`"
         )
 
 

@@ -17,7 +17,14 @@ from dwd.features.backup.core.control_kinds import PAUSED, PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import list_open_restores
 from dwd.features.backup.restore.core.order import list_passed_buckets
-from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
+from dwd.features.backup.restore.core.spec import (
+    KIND,
+    RestoreSpec,
+    VersionChoice,
+    format_abandon_command,
+    format_stamp_time,
+    parse_spec,
+)
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.outcome import describe_incomplete_restores
 from dwd.features.backup.restore.planner import OBJECTS
@@ -77,7 +84,7 @@ def why_not_ready(dr: DrContext) -> str:
     """Returns why the initial restore keeps the cluster from being ready, or an empty string.
 
     An instant restore serves reads from the backup for objects that are not restored yet. The cluster counts as ready
-    once those reads work, because the operator who chose that mode accepts incomplete listings.
+    once those reads work. A listing still fails until its objects are restored.
     """
     if (why := why_pending(dr)) and any(_serves_reads_from_backup(row) for row in _list_running(dr)):
         return ""
@@ -90,11 +97,13 @@ def status_lines(dr: DrContext) -> Iterator[str]:
         yield PREFIX + why
         return
     yield from (PREFIX + _describe_progress(row) for row in _list_running(dr))
-    for job in sorted({attempt.job for attempt in list_open_restores(dr)} - {row.job for row in _list_running(dr)}):
-        yield (
-            f"{PREFIX}{job_name(job)} did not finish, so versions may be missing; start it again (pass "
-            "--versions none to abandon it)"
-        )
+    running = {row.job for row in _list_running(dr)}
+    for attempt in sorted(list_open_restores(dr), key=lambda attempt: attempt.job):
+        if attempt.job not in running:
+            yield (
+                f"{PREFIX}{job_name(attempt.job)} did not finish, so versions may be missing; start it again, or "
+                f"abandon it with `{format_abandon_command(attempt.arguments)}`"
+            )
     yield from (PREFIX + line for line in describe_incomplete_restores(dr))
     if held := paused_summary(row.path for row in dr.meta.view.records(f"{PAUSED}/")):
         yield f"{PREFIX}paused until `dwctl backup take-over`: {held}"

@@ -1,13 +1,12 @@
 """Caches the opened backup of each unfinished restore on one node.
 
-The cache has three users: restore jobs, client reads that are served from a backup, and checks of object locks.
+The cache has three users: restore jobs, client requests that need the backup, and checks of object locks.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from contextlib import suppress
 from functools import partial
 
 from dwd.base.errors import DwError, NotFound
@@ -20,7 +19,7 @@ from dwd.features.backup.repository.salvage.reader import SalvageReader
 from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore.attempts import RESTORES_MAX, list_open_restores
 from dwd.features.backup.restore.core.spec import parse_spec
-from dwd.features.backup.restore.history import Earlier, Restoration, read_restore_record
+from dwd.features.backup.restore.history import Earlier, Restoration, list_incomplete_restores, read_restore_record
 from dwd.features.backup.restore.planner import BEGIN
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.runtime.budget import ByteBudget
@@ -51,22 +50,31 @@ class Sources:
 
         Raises as `open` does.
         """
+        return (await self.get_current_source(job, arguments)).view
+
+    async def get_current_source(self, job: JobId, arguments: Mapping[str, str]) -> Source:
+        """Returns the source of the state that `get_view` describes."""
         row = self.dr.meta.view.job(job)
         if row is None or row.is_finished or row.step_name != BEGIN:  # that step chooses anew if it is repeated
-            with suppress(NotFound):
-                return (await self.get_source(job, arguments)).view
-        return (await self._get_or_open(job, arguments, chosen=False)).view
+            try:
+                return await self.get_source(job, arguments)
+            except NotFound:
+                if job in {entry.job for entry in list_incomplete_restores(self.dr)}:
+                    raise  # no other state shows what it has lost
+        return await self._get_or_open(job, arguments, chosen=False)
 
     async def open(self, record: Restoration, arguments: Mapping[str, str]) -> Source:
         """Opens the state that a restore chose. Raises what reading the repository raises."""
-        reader, spec = await self.reader(record.repo), parse_spec(arguments)
+        spec = parse_spec(arguments)
+        reader = await self.reader(spec.repo)
         view = await reader.view(await reader.manifest(record.backup), record.recovered)
         return Source(self.dr, spec, view, job=record.job, started=record.started, earlier=record.earlier)
 
     async def reopen(self, record: Restoration) -> Source:
         """Opens the input of a restore that has ended, as it was then. The last one stays open for the next call."""
         if self._reopened is None or self._reopened[0] != record:
-            reader = await self._open_reader(record.repo, record.ended_unix_ms)
+            renamed = (entry.repo for entry in list_incomplete_restores(self.dr) if entry.job == record.job)
+            reader = await self._open_reader(next(renamed, record.repo), record.ended_unix_ms)
             view = await reader.view(await reader.manifest(record.backup), record.recovered)
             spec = parse_spec(record.arguments)
             self._reopened = (
@@ -79,10 +87,11 @@ class Sources:
         self._reopened = None
 
     def forget_ended(self) -> None:
-        """Drops the cached sources of ended jobs, but keeps those of the most recent unfinished restores."""
+        """Drops the cached sources of ended jobs, but keeps those of the latest unfinished and incomplete restores."""
         if self._opened:
             unfinished = sorted(attempt.job for attempt in list_open_restores(self.dr))[-RESTORES_MAX:]
-            needed = {*unfinished, *(row.job for row in self.dr.meta.view.live_jobs())}
+            incomplete = [entry.job for entry in list_incomplete_restores(self.dr)][-RESTORES_MAX:]
+            needed = {*unfinished, *incomplete, *(row.job for row in self.dr.meta.view.live_jobs())}
             self._opened = {key: task for key, task in self._opened.items() if key[0] in needed or not task.done()}
 
     def forget(self, job: JobId) -> None:

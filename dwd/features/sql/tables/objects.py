@@ -31,6 +31,7 @@ from dwd.net.middleware.request import Request
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess, load_bucket_access
 from dwd.objects.bucket_listing import list_own_buckets
+from dwd.objects.completeness import require_listable_prefix
 from dwd.objects.consistency import begin_listing, require_listable
 from dwd.objects.context import ROWS_A_PIECE, Context, bucket_row
 from dwd.objects.core.headers import decode_headers
@@ -112,6 +113,9 @@ class ObjectScan:
                     self._context, access.caller, listed.row, prefix, "", deadline=self._deadline()
                 )
                 require_listable(unavailable)
+                await require_listable_prefix(
+                    self._context, listed.row, prefix, with_versions=self._versions, deadline=self._deadline()
+                )
         except (PermissionDenied, Conflict) as error:
             advice = f"add bucket <> '{bucket}', or narrow the keys with starts_with(key, ...)"
             raise _add_hint(error, f"cannot list the objects in {bucket}/{prefix}", advice) from error

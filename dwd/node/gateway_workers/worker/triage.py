@@ -18,8 +18,6 @@ from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, RpoGuard
 from dwd.base.upload_ids import find_upload_region
 from dwd.features.audit.recording.hook.levels import Levels
-from dwd.features.backup.restore.core.spec import ATTEMPT_KIND
-from dwd.features.backup.restore.core.spec import KIND as RESTORE
 from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.store.guest import GuestDatabases
@@ -46,7 +44,6 @@ FREQUENT = frozenset(
         Operation.COMPLETE_UPLOAD,
     }
 )
-_DELETIONS = frozenset({Operation.DELETE_OBJECT, Operation.DELETE_OBJECTS})
 _CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
 """The operations whose caller or object keys are known only after the request body has been read."""
 _READ_EFFECTS = frozenset({Effect.READ, Effect.LIST})
@@ -68,10 +65,9 @@ class Triage:
             return False
         try:
             row = self._view.bucket(head.bucket[:64])  # a longer name is no bucket's, and must not fill the cache
-            if row is None or row.state is not BucketState.ACTIVE or self.are_running():
+            if row is None or row.state is not BucketState.ACTIVE or self._view.restore_targets().includes(row.name):
                 return False
-            asks_backup = row.object_lock and operation in _DELETIONS and self._view.has_records(ATTEMPT_KIND)
-            if asks_backup or (operation in _CHECKED_LATE and self.needs_daemon_check(row.name, Effect.WRITE)):
+            if operation in _CHECKED_LATE and self.needs_daemon_check(row.name, Effect.WRITE):
                 return False
             federation = self._view.federation()
             if federation is not None and find_upload_region(head.query.get("uploadId", ""), federation):
@@ -85,27 +81,24 @@ class Triage:
         level = self._levels.get_level(self._view.topology(), bucket)
         return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
 
-    def are_running(self) -> bool:
-        """Returns whether any job that restores from a backup has yet to finish."""
-        jobs = self._view.live_jobs()
-        return bool(jobs) and any(job.kind == RESTORE for job in jobs)
-
     async def find(self, *_: object, **__: object) -> None:
         """Always raises Unavailable, so that the client retries. Only the daemon can look up objects in a backup."""
         raise Unavailable("restore.not_here_yet", "a restore has just started", hint="retry the request")
 
-    async def cover(self, *_: object, **__: object) -> bool:
-        """Returns whether a restore is running, or has stopped without finishing."""
-        return self.are_running() or self._view.has_records(ATTEMPT_KIND)
+    require_complete = require_buckets = find
 
-    async def unplaced(self, *_: object, **__: object) -> None:
-        """Raises Unavailable if a restore is running, or has stopped without finishing."""
-        if await self.cover():
+    async def cover(self, row: BucketRow, *_: object, **__: object) -> bool:
+        """Returns whether a restore into the bucket is running, or has stopped without finishing."""
+        return self._view.restore_targets().is_unfinished(row.name)
+
+    async def unplaced(self, row: BucketRow, *_: object, **__: object) -> None:
+        """Raises Unavailable if a restore into the bucket is running, or has stopped without finishing."""
+        if await self.cover(row):
             await self.find()
 
-    async def has_unplaced(self, *_: object, **__: object) -> bool:
+    async def has_unplaced(self, row: BucketRow, **_: object) -> bool:
         """Returns whether objects may still await restoring. This is assumed during any unfinished restore."""
-        return await self.cover()
+        return await self.cover(row)
 
     def _needs_no_other_region(self, federation: Federation, row: BucketRow) -> bool:
         view, settings = self._view, self._view.replication(row.name)

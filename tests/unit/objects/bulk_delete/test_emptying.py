@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -184,8 +183,7 @@ async def test_job_waits_for_older_objects_and_spares_what_is_written_meanwhile(
     await start_restore(node)
     monkeypatch.setattr(job, "wait", arrive)
     if seeding:
-        monkeypatch.setattr(node.meta.view, "federation", lambda: SimpleNamespace(own=None))
-        monkeypatch.setattr("dwd.objects.bulk_delete.walk.open_seeding", lambda *_: "open")
+        monkeypatch.setattr("dwd.objects.bulk_delete.walk.is_seeding", lambda *_: True)
     await kind.run(job)
     assert [("regions" if seeding else job_name(restore)) in one for one in job.blockers] == [True]
     assert await versions(node) == ["new"]

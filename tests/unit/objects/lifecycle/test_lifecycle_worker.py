@@ -17,6 +17,7 @@ from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.shard.commands import DueBlocks
+from dwd.meta.restore_targets import ALL_BUCKETS, RestoreTargets
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, Tag, When, encode_rules
 from dwd.objects.lifecycle import scanner, worker
 from dwd.objects.lifecycle.core.rounds import BucketRounds
@@ -426,6 +427,22 @@ async def test_buckets_are_scanned_when_the_node_becomes_their_leader(
     clock.days, running = 2, LifecycleWorker(meta=node.meta, clock=clock)
     with monkeypatch.context() as patch:
         patch.setattr(node.meta, "leads", lambda _: False)
+        await finish(running)
+    assert await keys(node) == ["k"]
+    await finish(running)
+    assert await keys(node) == []
+
+
+async def test_rules_wait_until_a_restore_has_finished(
+    node: ObjectNode, clock: LaterClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await put(node, "k")
+    await rule(node, Rule(id="r", expires=When(days=1)))
+    clock.days, running, everything = 2, LifecycleWorker(meta=node.meta, clock=clock), frozenset({ALL_BUCKETS})
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            node.meta.view, "restore_targets", lambda: RestoreTargets(unfinished=everything, affected=everything)
+        )
         await finish(running)
     assert await keys(node) == ["k"]
     await finish(running)

@@ -256,7 +256,7 @@ async def test_a_seeding_is_estimated_when_the_source_cannot_call_the_newcomer_y
 async def test_a_new_region_serves_unseeded_only_when_forced(two: World) -> None:
     us = two.sites[1]
     await as_newcomer(two)
-    with pytest.raises(SafetyRefused, match="will miss"):
+    with pytest.raises(SafetyRefused, match="will fail until"):
         await Run(us, "seed", serve="now").plan()
     await Run(us, "seed", serve="now").whole(force=True)
     assert not charter(us).region_by_name("us").seeding

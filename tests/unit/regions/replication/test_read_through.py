@@ -16,6 +16,7 @@ from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.versions import Versioning
 from dwd.blocks.pins.registry import Pin
+from dwd.objects.completeness import is_being_filled
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.regions.replication import payload_codec, read_through_client, read_through_pins
@@ -116,6 +117,9 @@ async def test_a_new_region_denies_no_object_before_it_is_seeded(
             await world.eventually(site.shares_all)
 
         assert [await us.get(key) for key in ("k", "marked", "none")] == [b"2", None, None]
+        for listing in ("/bkt?list-type=2", "/bkt?versions"):
+            refused(await door.call("GET", listing), 503, "still being copied")
+        assert is_being_filled(us.meta.view, BUCKET)
         await us.objects.delete_version(USER, BUCKET, "k", newer.version, deadline=soon())
         await us.objects.describe(USER, BUCKET, "marked", lambda same: same, version=hidden.version, deadline=soon())
         assert [await us.get(key) for key in ("k", "marked")] == [b"1", None]
@@ -127,6 +131,7 @@ async def test_a_new_region_denies_no_object_before_it_is_seeded(
         await until(lambda: "seeded" in us.meta.view.documents(BUCKET))
         world.wires.cut("eu", "us")
         assert [await us.get(key) for key in ("k", "marked", "none")] == [b"1", None, None]
+        assert b"<Key>k</Key>" in (await door.call("GET", "/bkt?list-type=2")).body
 
 
 async def test_extents_are_lent_and_copied_and_only_to_those_who_may_read(tmp_path: Path) -> None:

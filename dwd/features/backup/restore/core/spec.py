@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
@@ -99,6 +100,16 @@ class RestoreSpec:
         """Whether the restore goes through all names in its scope, so that nodes can divide its work by names."""
         return not self.sample and not self.is_selective and self.versions is not VersionChoice.NONE
 
+    @property
+    def writes_for_clients(self) -> bool:
+        """Whether clients expect the saved objects in the target. A drill's cluster has no clients."""
+        return self.versions in {VersionChoice.ALL, VersionChoice.LATEST} and not self.drill
+
+    @property
+    def fills_target(self) -> bool:
+        """Whether the target is incomplete until the restore has finished or is abandoned."""
+        return self.writes_for_clients and not self.is_selective
+
     def is_same_restore(self, other: RestoreSpec) -> bool:
         """Returns whether `other` restores the same state to the same destination, or abandons this restore."""
         abandons_any = other.versions is VersionChoice.NONE and not other.is_selective
@@ -154,6 +165,15 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
         raise _invalid_argument("a sample requires --drill, all buckets and all versions, and excludes --overwrite")
     _check_selection(spec)
     return spec
+
+
+def format_abandon_command(arguments: Mapping[str, str]) -> str:
+    """Returns the command that abandons the restore with these arguments, or accepts its loss."""
+    words = ["dwctl", "restore", arguments["repo"]]
+    for name in ("backup", "at", "policy", *_PLACES):
+        if arguments.get(name):
+            words += [f"--{name.replace('_', '-')}", arguments[name]]
+    return shlex.join([*words, "--versions", VersionChoice.NONE])
 
 
 def parse_bandwidth(text: str) -> int:

@@ -146,10 +146,10 @@ async def test_deletion_counts_while_the_job_is_queued(site: Site, monkeypatch: 
     assert ((await site.proof(job)).spared, await site.get("k")) == (1, None)
 
 
-async def test_unfinished_restore_is_forgotten_in_the_end(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_unfinished_drill_is_forgotten_in_the_end(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     await site.put("k", b"saved")
     await site.back_up()
-    job, sweeper = await failed_restore(site), attempts.AttemptSweeper(site.parts)
+    job, sweeper = await failed_restore(site, drill="true"), attempts.AttemptSweeper(site.parts)
     await sweeper.work()
     assert await is_watched(site, job)
     monkeypatch.setattr(attempts, "KEPT_DAYS", -1)

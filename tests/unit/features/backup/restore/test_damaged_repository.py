@@ -26,6 +26,7 @@ from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT
+from dwd.objects.restores_port import OBJECT_LOST
 from dwd.objects.values import Caller
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -90,7 +91,7 @@ async def test_one_flipped_bit_costs_one_object_until_a_copy_is_attached(site, f
     assert "of 3 versions, restored and verified: 2, MISSING: 1" in error
     assert f"damaged in the repository: 1, such as photos/'{entry.key}'" in error
     assert packs[0].name in entry.reason
-    assert {key: await fresh.get(key) for key in objects} == objects | {entry.key: None}
+    assert {key: await fresh.try_get(key) for key in objects} == objects | {entry.key: OBJECT_LOST}
     assert "missing versions: 1" in "".join(status_lines(fresh.parts))
 
     await attach_copy(fresh, good)
@@ -111,7 +112,8 @@ async def test_older_version_stays_hidden_when_the_latest_is_missing(
     good = shutil.copytree(vault, vault.with_name("good"))
     packs[0].unlink()
     _, proof, (entry,) = await restore_with_loss(fresh)
-    assert (proof.proven, await fresh.get("k"), await fresh.get("k", version=old.version)) == (1, None, b"old")
+    assert (proof.proven, await fresh.get("k", version=old.version)) == (1, b"old")
+    assert await fresh.try_get("k") == await fresh.try_get("k", version=entry.version) == OBJECT_LOST
 
     await attach_copy(fresh, good)
     await fresh.restore()
@@ -144,7 +146,7 @@ async def test_lost_names_are_a_range_that_an_older_backup_fills(site, fresh, va
     error, proof, (entry,) = await restore_with_loss(fresh)
     assert "MAY BE OUTDATED: 2" in error
     assert (entry.state, entry.key, entry.last_key) == ("range", *(("", "") if "root" in pattern else ("a", "z")))
-    assert (proof.proven, [await fresh.get(key) for key in "amz"]) == (2, [b"old", None, b"same"])
+    assert (proof.proven, [await fresh.try_get(key) for key in "amz"]) == (2, [b"old", OBJECT_LOST, b"same"])
 
     await restore_with_loss(site, overwrite="true")
     assert await site.get("a") == b"new"
@@ -206,7 +208,7 @@ async def test_changes_after_a_lost_segment_are_restored(site, fresh, vault, mon
         harm(file)
     _, proof, (entry,) = await restore_with_loss(fresh)
     assert (entry.state, entry.bucket, proof.outdated) == ("range", "", 1)
-    assert [await fresh.get(key) for key in ("before", "lost", "after")] == [b"1", None, b"2"]
+    assert [await fresh.try_get(key) for key in ("before", "lost", "after")] == [b"1", OBJECT_LOST, b"2"]
 
     await attach_copy(fresh, good)
     assert (await fresh.restore()).proven == 3

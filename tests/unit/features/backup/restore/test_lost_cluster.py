@@ -47,6 +47,9 @@ from dwd.features.backup.restore import progress
 from dwd.features.backup.restore.bootstrap import ORIGIN, BootstrapSpec, BootstrapWorker
 from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import read_restore_record
+from dwd.features.backup.restore.instant import InstantRestores
+from dwd.features.backup.restore.progress import status_lines
+from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.schedules import schedules
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
@@ -68,12 +71,15 @@ from dwd.net.keys.access_keys import encrypt_secret, new_access_key
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, EncryptionOptions, encode_options
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
+from dwd.objects.restores_port import OBJECT_LOST
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.approval_delay import ACTIVATION, read_delay_seconds
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.regions import later
 from tests.support.fakes.restore_site import OWNER, Site, kinds_of
+from tests.support.features.backup import BLOCK
 from tests.support.jobs.on_real_node import kill_at_each_change
 
 pytestmark = pytest.mark.slow
@@ -291,6 +297,22 @@ async def test_last_segment_is_missed_when_it_was_lost_with_the_cluster(
     scan = RepoScan(await open_named_repo(new.parts, "vault"))
     await scan.scan_all({})
     assert (bool(scan.findings), len(list((tmp_path / "vault").glob("reached/*/*")))) == (is_lost, 1)
+
+
+async def test_loss_stays_known_when_the_take_over_renames_the_repository(
+    site: Site, new: Site, tmp_path: Path
+) -> None:
+    for key in "ac":
+        await site.put(key, BLOCK)
+    await site.back_up()
+    for pack in list((tmp_path / "vault").glob("packs/*")):
+        pack.unlink()
+    restore = await new.node.run("backup.restore", repo=ORIGIN, accounts="true")
+    assert not (await new.node.run("backup.take_over", repo=ORIGIN)).error
+    new.parts.objects.restores.port = InstantRestores(Sources(new.parts))
+    assert [await new.try_get(key) for key in "abc"] == [OBJECT_LOST, None, OBJECT_LOST]
+    assert [entry.key for entry in await read_missing(new, restore.job)] == ["a", "c"]
+    assert "`dwctl restore vault --versions none`" in "".join(status_lines(new.parts))
 
 
 async def test_plan_warns_when_the_target_has_dropped_the_newest_backup(site: Site, tmp_path: Path) -> None:

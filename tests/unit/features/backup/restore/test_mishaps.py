@@ -20,6 +20,7 @@ from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.shard.commands import ReplaceBlock
 from dwd.meta.jobs.runner import JobRunner
+from dwd.objects.restores_port import OBJECT_LOST
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
 from tests.support.fakes.regions import later
@@ -65,7 +66,7 @@ async def test_all_else_is_saved_and_the_loss_named_when_a_block_is_unreadable(s
         with pytest.raises(Unavailable):
             await fresh.get("bad")
     assert "'bad'" in (await fresh.node.ended(job)).error
-    assert [await fresh.get(key) for key in ("bad", "good")] == [None, LARGE]
+    assert [await fresh.try_get(key) for key in ("bad", "good")] == [OBJECT_LOST, LARGE]
 
     site.shelf.held.update([gone])
     await site.back_up()

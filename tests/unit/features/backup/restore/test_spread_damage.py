@@ -13,6 +13,7 @@ from dwd.features.backup.catalogue.lookup import require_repo
 from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.planner import OBJECTS, PROVE
 from dwd.features.backup.restore.slice_job import DelegatedJob
+from dwd.objects.restores_port import OBJECT_LOST
 from tests.support.fakes.missing_list import read_missing
 from tests.support.fakes.waiting import until
 from tests.support.features.spread_restores import Batches, fail_periodically, open_spread_site, stop_at
@@ -52,7 +53,7 @@ async def check_loss(new):
     proof, entries = (await read_restore_record(new.parts, job)).proof, await read_missing(new, job)
     assert [entry.key for entry in entries] == LOST
     assert (proof.proven, proof.missing, proof.spared, proof.kept) == (len(BODIES) - len(LOST), len(LOST), 0, 0)
-    assert {key: await new.get(key) for key in BODIES} == BODIES | dict.fromkeys(LOST)
+    assert {key: await new.try_get(key) for key in BODIES} == BODIES | dict.fromkeys(LOST, OBJECT_LOST)
 
 
 async def test_other_nodes_report_what_they_find_missing(new, batches):

@@ -38,6 +38,7 @@ from dwd.meta.jobs.leased import LeasedJob
 from dwd.meta.jobs.runner import JobRunner
 from dwd.node.gateway_workers.worker.triage import Triage
 from dwd.objects.core.headers import DEFAULT
+from dwd.objects.restores_port import OBJECT_LOST
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.restore_site import OWNER, Site
@@ -151,7 +152,7 @@ async def test_restore_is_proven_when_its_first_step_is_repeated_after_a_deletio
     assert await fresh.get("later") == b"2"
 
 
-async def test_gateway_worker_leaves_only_deletions_to_the_daemon_when_a_restore_has_failed(
+async def test_gateway_worker_leaves_a_bucket_to_the_daemon_when_its_restore_has_failed(
     site: Site, fresh: Site
 ) -> None:
     await site.put("k", b"1", headers=HELD)
@@ -159,10 +160,7 @@ async def test_gateway_worker_leaves_only_deletions_to_the_daemon_when_a_restore
     triage, head = Triage(fresh.meta.view, Mock(sound={CONTROL_GROUP})), parse_head("GET", "/photos/k", {}, ())
     assert triage.can_handle_locally(head, Operation.DELETE_OBJECT)
     await fail_restore(fresh)
-    assert [triage.can_handle_locally(head, one) for one in (Operation.DELETE_OBJECT, Operation.GET_OBJECT)] == [
-        False,
-        True,
-    ]
+    assert not any(triage.can_handle_locally(head, one) for one in (Operation.DELETE_OBJECT, Operation.GET_OBJECT))
 
 
 async def test_status_names_a_failed_restore_until_it_is_given_up(site: Site, fresh: Site) -> None:
@@ -208,12 +206,12 @@ async def test_latest_version_comes_first_when_a_client_edits_an_older_one(site:
     await fresh.proof(job)
 
 
-async def test_key_shows_nothing_when_its_latest_version_was_saved_without_bytes(site: Site, fresh: Site) -> None:
+async def test_key_is_lost_when_its_latest_version_was_saved_without_bytes(site: Site, fresh: Site) -> None:
     old, _ = await site.put("k", b"old"), await site.put("k", BLOCK)
     gone = site.shelf.held.popitem()
     await site.node.run("backup.run", policy="all")
     assert (await fresh.node.ended(await fresh.start())).error_code == "restore.incomplete"
-    assert (await fresh.get("k"), await fresh.get("k", version=old.version)) == (None, b"old")
+    assert (await fresh.try_get("k"), await fresh.get("k", version=old.version)) == (OBJECT_LOST, b"old")
     site.shelf.held.update([gone])
     await site.back_up()
     await fresh.restore()
