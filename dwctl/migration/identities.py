@@ -31,6 +31,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import admin_pb2
 
 ROOT_POLICY = "minio-root"
+OWN_BUCKETS = "_own-buckets"
+"""The migration detaches this built-in policy from the users that it takes over."""
 _EVERYTHING = {"Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]}
 RENAMED_PREFIX = "minio-"
 OWN_KEY_PREFIX = "DWAK"
@@ -352,7 +354,7 @@ def _list_extra_rights(
     others = (key.id for key in user.keys if key.enabled and key.id not in exported)
     yield from ["the rights of an administrator"] if user.admin else []
     yield from (f"key {name}" for name in others if not (is_moved and name.startswith(OWN_KEY_PREFIX)))
-    yield from (f"policy {name}" for name in sorted(set(user.policies) - set(policies)))
+    yield from (f"policy {name}" for name in sorted(set(user.policies) - {*policies, OWN_BUCKETS}))
     yield from (f"group {name}" for name in sorted(set(user.groups) - set(groups)))
     yield from (f"role {name}" for name in user.roles)
 

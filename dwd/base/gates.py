@@ -22,6 +22,7 @@ def _gate(version: int, description: str) -> int:
 RESERVATIONS = _gate(23, "One region decides each conditional write.")
 SHARED_AUDIT_LEVELS = _gate(23, "The audit level of a bucket replicates between regions.")
 LOSS_TRACKERS = _gate(23, "Deletions stay tracked after a restore that ended with a loss.")
+OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the creator's policies.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

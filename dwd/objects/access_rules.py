@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 
-from dwd.base.formats.bucket_owners import OWNERS
+from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.decide import BucketRules
@@ -77,4 +77,4 @@ def _limit_to_unsigned(statement: Statement) -> Statement:
 
 def _has_same_access(cached: Mapping[str, bytes], current: Mapping[str, bytes]) -> bool:
     """Returns whether two sets of a bucket's configuration documents agree on everything that controls access."""
-    return cached is current or all(cached.get(kind) == current.get(kind) for kind in (*KINDS, OWNERS))
+    return cached is current or all(cached.get(kind) == current.get(kind) for kind in (*KINDS, OWNERS, OWNER_GRANT))

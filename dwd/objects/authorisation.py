@@ -1,8 +1,8 @@
 """Authorizes requests. This is the only place where the object API allows or denies a request.
 
-A fast path allows every request of the bucket's owner and of administrators. It applies only if neither the caller nor
-the bucket has a policy, and no object can have another owner. Otherwise `dwd.objects.access` decides. The rights of
-cluster operators are in `dwd.api.plugins.access`.
+A fast path allows every request of the bucket's owner and of administrators. It applies only if the caller has no
+policy but `_own-buckets`, the bucket has none, and no object can have another owner. Otherwise `dwd.objects.access`
+decides. The rights of cluster operators are in `dwd.api.plugins.access`.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context as Variables
 from dwd.objects.access.decide import BucketRules, Reason, decide_access, decide_cluster_access
+from dwd.objects.access.owner_grant import is_owner_granted
 from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.access.texts import fill_variables
 from dwd.objects.authorisation import add_node_facts, build_access_request, require_allowed
@@ -59,7 +60,7 @@ async def list_visible_buckets(
     pages = _BucketPages(context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE), deadline=deadline)
     visible = []
     async for row in pages.iter_rows() if "" in starts else _iter_candidates(pages, caller, starts):
-        is_own = decision.allowed and row.owner == caller.user and request.may_own
+        is_own = decision.allowed and _is_owner(context, caller, row)
         if (
             sees_all
             or is_own
@@ -78,10 +79,23 @@ async def list_own_buckets(context: Context, caller: Caller, *, deadline: float)
     """Returns the caller's buckets, excluding those that others have shared."""
     visible = await list_visible_buckets(context, caller, deadline=deadline)
     own = [bucket for bucket in visible if caller.admin or bucket.owner == caller.user]
-    if caller.rights is None or caller.rights.may_own:
+    if caller.admin or caller.rights is None or caller.rights.has_own_buckets:
         return own
     caller, rows = add_node_facts(context, caller), ((bucket, context.meta.view.bucket(bucket.name)) for bucket in own)
-    return [bucket for bucket, row in rows if row and await _is_visible_to_caller(context, caller, row)]
+    return [
+        bucket
+        for bucket, row in rows
+        if row and (_is_owner(context, caller, row) or await _is_visible_to_caller(context, caller, row))
+    ]
+
+
+def _is_owner(context: Context, caller: Caller, row: BucketRow) -> bool:
+    """Returns whether the caller owns the bucket and has an owner's rights to it."""
+    return row.owner == caller.user and (
+        caller.rights is None
+        or caller.rights.has_own_buckets
+        or is_owner_granted(row.owner, context.rules.documents(row.name))
+    )
 
 
 @frozen

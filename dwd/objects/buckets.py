@@ -12,15 +12,17 @@ from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
-from dwd.base.ids import stamp_ms
+from dwd.base.formats.bucket_owners import OWNER_GRANT
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.writers import UNKNOWN, Writer
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket, CreateUser, SetUserState
-from dwd.meta.core.control.iam.entities import MINIO_USER, NO_NEW_BUCKETS, STS_USER, Entity
+from dwd.meta.core.control.iam.entities import MINIO_USER, STS_USER, Entity
 from dwd.meta.core.control.rows import AtRest, BucketRow, Standing
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.replicated.release_1_4 import require_ordinary
@@ -28,6 +30,7 @@ from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, decide_access, decide_cluster_access
+from dwd.objects.access.owner_grant import build_grant_document, is_owner_granted
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
@@ -78,20 +81,17 @@ async def create_bucket(
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
     caller = add_node_facts(context, caller)
-    require_allowed(
-        Action.CREATE_BUCKET, decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, bucket))
-    )
+    request = build_access_request(caller, Action.CREATE_BUCKET, bucket)
+    require_allowed(request.action, decide_cluster_access(request))
     owner = _choose_owner(context, caller)
     if acl is not None and not CLASSIC_BUCKETS.effective_value(context.meta.view.topology()):
         acl = None if is_ignored_acl(context, bucket, ownership or Ownership.ENFORCED, acl) else acl
-    _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
+    rules = BucketRules(owner=owner, is_owner_granted=_is_granted(context, caller, owner))
+    _authorize_initial_settings(caller, bucket, rules, ownership, acl, then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)
     documents = await build_access_documents(context, owner, ownership, acl, deadline=deadline)
-    if policy.profile not in {"", AUTO}:
-        context.blocks.validate(replace(policy, goal=GOAL.effective_value(context.meta.view.topology())))
-    topology = context.meta.view.topology()
-    policy = replace(policy, profile=policy.profile or DEFAULT_PROFILE.effective_value(topology))
+    topology, policy = context.meta.view.topology(), _resolve_profile(context, policy)
     at_rest = build_at_rest(
         DEFAULT_COMPRESSION.effective_value(topology) if compression is None else compression,
         default_encryption(context) if encryption is None else encryption,
@@ -105,7 +105,10 @@ async def create_bucket(
         allow_fallback=policy.allow_fallback,
         at_rest=at_rest,
         sealed_key=context.keys.new_bucket_key(bucket),
+        without_grant=is_owner_granted(owner, {}) and not rules.is_owner_granted,
     )
+    if rules.is_owner_granted and (grant := build_grant_document(owner, granted=True)):
+        documents[OWNER_GRANT] = grant
     receipt = await _propose_bucket(context, caller, command, deadline)
     for kind, document in documents.items():
         await store_document(context, bucket, kind, document, deadline=deadline)
@@ -119,31 +122,51 @@ async def create_bucket(
     )
 
 
+def _resolve_profile(context: Context, policy: Policy) -> Policy:
+    """Fills in the default profile. Raises InvalidArgument if the cluster cannot store a profile that was named."""
+    topology = context.meta.view.topology()
+    if policy.profile not in {"", AUTO}:
+        context.blocks.validate(replace(policy, goal=GOAL.effective_value(topology)))
+    return replace(policy, profile=policy.profile or DEFAULT_PROFILE.effective_value(topology))
+
+
 def _authorize_initial_settings(
-    caller: Caller, bucket: str, owner: str, *, ownership: Ownership | None, acl: AclSpec | None, then: Sequence[Action]
+    caller: Caller,
+    bucket: str,
+    rules: BucketRules,
+    ownership: Ownership | None,
+    acl: AclSpec | None,
+    then: Sequence[Action],
 ) -> None:
     """Raises PermissionDenied unless the caller may set the new bucket's ACL, ownership and other settings."""
     extra_actions = {
-        Action.PUT_BUCKET_ACL: grants_to_others(acl, owner),
+        Action.PUT_BUCKET_ACL: grants_to_others(acl, rules.owner),
         Action.PUT_BUCKET_OWNERSHIP_CONTROLS: ownership not in {None, Ownership.ENFORCED},
     }
     for action in (*then, *(extra for extra, is_needed in extra_actions.items() if is_needed)):
-        require_allowed(
-            action, decide_access(build_access_request(caller, action, bucket, owner=owner), BucketRules(owner=owner))
-        )
+        require_allowed(action, decide_access(build_access_request(caller, action, bucket, owner=rules.owner), rules))
 
 
 def _choose_owner(context: Context, caller: Caller) -> str:
     """Returns the user who will own a new bucket, which is normally the caller.
 
-    Roles, and users under MinIO's rules, must have only the rights that their policies grant. Owning a bucket would
-    give them more, so their buckets belong to the shared user STS_USER. An administrator can still name a MinIO user as
-    the owner.
+    A role is no user, and MinIO deletes a user whatever it has created. So the buckets that their policies let them
+    create belong to the shared user STS_USER.
     """
     require_ordinary(Entity.USER, caller.user)
-    attributes = context.meta.view.iam_attributes(Entity.USER, caller.user)
-    is_from_minio = context.rules.stands_in_for_minio() or (MINIO_USER in attributes and NO_NEW_BUCKETS in attributes)
-    return STS_USER if caller.user.startswith(ROLE) or (is_from_minio and not caller.admin) else caller.user
+    if caller.user.startswith(ROLE):
+        return STS_USER
+    if caller.admin or caller.rights is None or caller.rights.has_own_buckets:
+        return caller.user
+    is_from_minio = caller.rights.as_minio or MINIO_USER in context.meta.view.iam_attributes(Entity.USER, caller.user)
+    return STS_USER if is_from_minio else caller.user
+
+
+def _is_granted(context: Context, caller: Caller, owner: str) -> bool:
+    """Returns whether the new bucket is a grant to its owner. An operator creates it as that owner with `admin` set."""
+    if caller.admin or owner == STS_USER:
+        return True
+    return context.meta.version(CONTROL_GROUP) < gates.OWNER_GRANTS and is_owner_granted(owner, {})
 
 
 async def _propose_bucket(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import AlreadyExists, NotFound, VersionRefused
-from dwd.base.formats.bucket_owners import OWNERS
+from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS
 from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.json_form import from_json, to_json
@@ -199,6 +199,7 @@ def _end_former_grants(view: ControlView, saved: Configuration, owner: str) -> t
     if owner in gone:
         owner = STS_USER
         documents.pop(OWNERS, None)
+        documents.pop(OWNER_GRANT, None)
     return replace(saved, documents=documents), owner
 
 

@@ -13,6 +13,8 @@ from random import Random  # noqa: TID251 - it is seeded
 from tests.company.client import command_lock, dwctl
 from tests.company.model import (
     ACCOUNT,
+    ATTACHED,
+    BY_DEFAULT,
     ELSEWHERE,
     EVERYONE,
     HERE,
@@ -98,7 +100,13 @@ class Company:
         local = [self.remake_user, self.remake_user, self.switch_user, self.remake_policy, self.remake_role]
         grants = [self.attach, self.attach, self.change_team, self.set_bucket_policy, self.set_bucket_policy]
         other = [self.set_acl, self.remake_bucket, self.issue, self.revoke]
-        return [*people, *local, *grants, *other, *([] if self.as_1_4 else [self.change_owner, self.pass_login])]
+        return [
+            *people,
+            *local,
+            *grants,
+            *other,
+            *([] if self.as_1_4 else [self.change_owner, self.pass_login, self.switch_own_buckets]),
+        ]
 
     # The directory.
 
@@ -192,7 +200,7 @@ class Company:
             self._call_iam("CreateUser", UserName=name)
         else:
             self._apply(users={name: {}})
-        self.model.users.append(user := Identity(name))
+        self.model.users.append(user := Identity(name, own_buckets="" if route == IAM else BY_DEFAULT))
         self._create_key(user, route)
         return f"user {name} is made anew through {route}"
 
@@ -240,9 +248,19 @@ class Company:
         self._toggle_policy(holder, self.random.choice(self._policies))
         return f"{holder.name} has the policies {holder.policies}"
 
+    def switch_own_buckets(self):
+        user = self.random.choice(self._list_local())
+        user.own_buckets = "" if user.own_buckets else ATTACHED
+        if self.random.random() < 0.5:
+            dwctl("policy", "attach" if user.own_buckets else "detach", "_own-buckets", f"--user={user.name}")
+        else:
+            dwctl("user", "set", user.name, "--create-buckets" if user.own_buckets else "--no-create-buckets")
+        return f"{user.name} {'gets' if user.own_buckets else 'loses'} _own-buckets"
+
     def change_team(self):
         user, team = self.random.choice(self._list_local()), self._team.name
-        joins = _toggle(user.groups, self._team)
+        if joins := _toggle(user.groups, self._team):
+            user.replace_default_policy()
         if (route := self.random.choice(ROUTES)) == DWCTL:
             dwctl("group", "add" if joins else "remove", team, user.name)
         elif route == IAM:
@@ -273,18 +291,22 @@ class Company:
         if (name := name or self.random.choice(self._buckets)) in self.model.buckets:
             self._delete_bucket(name)
         creators = [user for user in self._list_people() if user.is_active and name in user.list_policies()]
-        owner = self.random.choice([*creators, self.random.choice(self._list_local())])
-        if owner.login:
+        creators += [
+            user for user in self._list_local() if user.enabled and user.own_buckets and not user.list_policies()
+        ]
+        owner = self.random.choice([*creators, None])
+        is_granted, owner = owner is None, owner or self.random.choice(self._list_local())
+        if not is_granted:
             self.client.require(self._list_keys(owner)[0].secrets, "PUT", f"/{name}")
         elif self.random.random() < 0.5:
             dwctl("bucket", "create", name, f"--owner={owner.name}")
         else:
             self._apply(buckets={name: {"owner": owner.name}})
-        self.model.buckets[name] = Bucket(owner)
+        self.model.buckets[name] = Bucket(owner, is_granted)
         self._administer("DELETE", f"/{name}?publicAccessBlock=")
         for folder in self.folders:
             self._administer("PUT", f"/{name}/{folder}/file", "text")
-        return f"bucket {name} is made anew by {owner.login or owner.name}"
+        return f"bucket {name} is made anew {'for' if is_granted else 'by'} {owner.login or owner.name}"
 
     def set_bucket_policy(self):
         name, rules = self.random.choice(self._buckets), []
@@ -314,7 +336,7 @@ class Company:
         else:
             self._apply(buckets={name: {"owner": owner.name}})
         bucket.acl_writer = owner if bucket.acl_writer is bucket.owner else bucket.acl_writer
-        bucket.owner = owner
+        bucket.owner, bucket.is_granted = owner, True
         return f"bucket {name} passes to {owner.name}"
 
     def list_users(self):
@@ -398,6 +420,7 @@ class Company:
     def _toggle_policy(self, holder, policy):
         kind = {self._team: "Group", self._role: "Role"}.get(holder, "User")
         verb, name = "Attach" if _toggle(holder.policies, policy) else "Detach", holder.name.removeprefix("role/")
+        holder.replace_default_policy()
         if self.random.random() < 0.5:
             dwctl("policy", verb.lower(), policy, f"--{kind.lower()}={name}")
         else:

@@ -11,6 +11,7 @@ KINDS = ("list", "read", "write", "delete", "administer")
 HOME = "${ldap:username}"
 HERE, ELSEWHERE = "127.0.0.0/8", "192.0.2.0/24"
 EVERYONE, ACCOUNT = "everyone", "account"
+BY_DEFAULT, ATTACHED = "by default", "attached"
 
 
 @dataclass(frozen=True)
@@ -45,6 +46,11 @@ class Identity:
     home: str = ""
     """The login, unless somebody else had it first."""
     dn: str = ""
+    own_buckets: str = ""
+    """How the user has the policy `_own-buckets`, if at all."""
+
+    def replace_default_policy(self):
+        self.own_buckets = "" if self.own_buckets == BY_DEFAULT else self.own_buckets
 
     def list_policies(self):
         return [*self.policies, *(name for group in self.groups if group.exists for name in group.policies)]
@@ -76,6 +82,8 @@ class Credential:
 @dataclass
 class Bucket:
     owner: Identity
+    is_granted: bool
+    """Whether an operator gave it to its owner."""
     rules: list[Rule] = field(default_factory=list)
     acl_writer: Identity | None = None
 
@@ -93,7 +101,8 @@ class Model:
         rules = [*bucket.rules, *self._list_rules(who), *(rule for rule in self._list_rules(user) if not rule.allows)]
         if effects := [rule.allows for rule in rules if rule.matches(who, kind, name, folder)]:
             return all(effects)
-        return (who is bucket.owner and not who.login) or (who is bucket.acl_writer and kind in {"write", "delete"})
+        owns = who is bucket.owner and (bucket.is_granted or bool(who.own_buckets))
+        return owns or (who is bucket.acl_writer and kind in {"write", "delete"})
 
     def can_reach(self, user, *request):
         """Returns whether any credential that the user can get is allowed the request."""

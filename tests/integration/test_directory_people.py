@@ -56,7 +56,7 @@ buckets: {{bkt: {{owner: app}}}}
     site.sign_in("ann")
     findings = str(site.cluster.dwctl("doctor").json)
     assert "somebody else had the login ann" in findings
-    assert "rights to bkt" in findings
+    assert site.do("user", "show", "app")["policies"] == ["readonly"]
     assert not site.do("user", "set", "ann", "--inherit-login")["ldap_login_withheld"]
 
 

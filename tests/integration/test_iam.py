@@ -154,3 +154,23 @@ def test_policies_of_a_user_hold_for_its_rest_token(node: Node) -> None:
     assert status("in/k") == 403
     node.dwctl("group", "create", "writers", "--policy=inbox", "--user=ann").good()
     assert (status("in/k"), status("out/k")) == (2, 403)
+
+
+def test_cluster_file_neither_returns_own_buckets_nor_grants_a_created_bucket(node: Node) -> None:
+    def apply(**sections: object) -> list[str]:
+        (file := node.root / "rights.json").write_text(json.dumps(sections))
+        node.dwctl("apply", "-f", str(file), "--yes").good()
+        node.dwctl("diff", "-f", str(file)).good()
+        return node.dwctl("user", "show", "app").good().json["policies"]
+
+    assert apply(users={"app": {}}) == ["_own-buckets"]
+    key = node.dwctl("key", "create", "app").good().json
+    keys = {"access_key": key["id"], "secret_key": key["secret"]}
+    client_at(node.s3_settings() | keys, f"http://{node.s3}").create_bucket(Bucket="made")
+    assert apply(users={"app": {"policies": ["readonly"]}}) == ["readonly"]
+    assert apply(users={"app": {}}, buckets={"made": {"owner": "app"}}) == []
+    assert node.dwctl("bucket", "show", "made").good().json["without_grant"]
+
+    kept = {"app": {"policies": ["readonly"], "no_new_buckets": False}}
+    assert apply(users=kept, buckets={"made": {"owner_grant": True}}) == ["_own-buckets", "readonly"]
+    assert not node.dwctl("bucket", "show", "made").good().json["without_grant"]

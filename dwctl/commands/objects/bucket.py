@@ -114,6 +114,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     global_limit = fetch_bucket_quota(client, name, all_regions=True) if limit.also_over_all_regions else None
     lines = [
         f"bucket {bucket.name}, owned by {bucket.owner}, created {format_utc(bucket.created_unix_ms)}",
+        *([f"{bucket.owner} has only created it, and needs a policy to use it"] if bucket.without_grant else []),
         f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",
         *_describe_quota("quota", limit),
         *_describe_quota("quota across all regions", global_limit),
@@ -156,7 +157,7 @@ def set_(
     cors: RulesOption = "",
     policy: Annotated[str, typer.Option(metavar="FILE", help="The bucket policy, in JSON or YAML, or none.")] = "",
     allow_public: Annotated[bool, typer.Option("--allow-public", help="Let --policy make the bucket public.")] = False,
-    owner: Annotated[str, typer.Option(help="Give the bucket to this user.")] = "",
+    owner: Annotated[str, typer.Option(help="Give the bucket, and every right to it, to this user.")] = "",
 ) -> None:
     """Change a bucket's owner, versioning, lock, rules, policy, compression, encryption or audit level.
 

@@ -77,7 +77,7 @@ def _list_policies(group: iam_pb2.IamGroup) -> list[str]:
 
 def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
     policies, users = (", ".join(names) or "none" for names in (_list_policies(group), group.users))
-    notes = "".join(f"\nnote: {right}" for right in group.implicit_rights)
+    notes = "".join(f"\nit replaces _own-buckets for {user}" for user in group.lost_own_buckets)
     sink.print_result(
         as_document(group), f"group {_format_name(group)}\n  policies  {policies}\n  members   {users}{notes}"
     )

@@ -77,7 +77,7 @@ def attach(
     """Attach a policy to users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
     policy = client.change(client.iam.AttachIamPolicy, request)
-    notes = "".join(f"\nnote: {right}" for right in policy.implicit_rights)
+    notes = "".join(f"\nit replaces _own-buckets for {user}" for user in policy.lost_own_buckets)
     sink.print_result(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}{notes}")
 
 

@@ -18,7 +18,7 @@ from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The user's name, or their login in the directory.")]
-_CREATE_BUCKETS = "Whether the user may create buckets without a policy that allows s3:CreateBucket."
+_CREATE_BUCKETS = "Whether the user has the policy _own-buckets, to create buckets and use them."
 
 
 @app.command(epilog="Example: dwctl user create ann")
@@ -69,7 +69,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     user = next((each for each in users if each.name == name or each.ldap_login.casefold() == login), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
-    owned = [bucket.name for bucket in iter_buckets(client, without_usage=True, owner=user.name)]
+    owned = list(iter_buckets(client, without_usage=True, owner=user.name))
     title = "administrator" if user.admin else "user"
     state = "enabled" if user.enabled else "disabled"
     lines = [f"{title} {user.name}, {state}, created {format_utc(user.created_unix_ms)}"]
@@ -84,10 +84,11 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += [f"{label:<10}{text}" for label, text in list_details(user.details)]
     lines += ["may call the IAM API"] if user.iam_api else []
-    lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets
     lines += ["may assume a placeholder role, as in MinIO"] * user.minio_compatible
-    lines.append(f"buckets   {', '.join(owned) or 'none'}")
-    sink.print_result({**as_document(user), "buckets": owned}, "\n".join(lines))
+    granted = [bucket.name for bucket in owned if not bucket.without_grant]
+    lines.append(f"buckets   {', '.join(bucket.name for bucket in owned) or 'none'}")
+    lines += [f"granted   {', '.join(granted) or 'none'}"] if owned else []
+    sink.print_result({**as_document(user), "buckets": [bucket.name for bucket in owned]}, "\n".join(lines))
 
 
 @app.command("set", epilog="Example: dwctl user set ann --no-create-buckets")

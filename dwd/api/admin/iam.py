@@ -26,6 +26,7 @@ from dwd.meta.core.control.iam.table import not_found_error
 from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.principals import ROLE
+from dwd.objects.iam import own_buckets
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
@@ -54,8 +55,11 @@ def build_checked_edit(
 
 async def commit_iam_edits(
     context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None, user: CreateUser | None = None
-) -> None:
-    """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
+) -> list[str]:
+    """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam.
+
+    Returns the users whose default policy `_own-buckets` the edits have replaced.
+    """
     for edit in edits:
         require_ordinary(edit.kind, edit.name)
     for role in [edit for edit in edits if edit.kind is Entity.ROLE]:
@@ -66,8 +70,13 @@ async def commit_iam_edits(
             reference = Entity.ROLE.reference(role.name)  # a merge can leave users whom a deleted role trusted
             trusted = context.meta.view.iam_names(Entity.USER, reference)
             edits = (*build_link_edits(Entity.USER, trusted, reference, present=False), *edits)
+    if any(edit.kind is Entity.USER for edit in edits):
+        await context.meta.refresh_view(deadline=context.deadline())
+    replaced = sorted(set(own_buckets.list_replaced(context.meta.view, edits)))
+    edits = (*edits, *(own_buckets.build_attachment(name, present=False) for name in replaced))
     await context.meta.control(ChangeIam(edits=edits, key=key, user=user), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
+    return replaced
 
 
 async def read_entity(context: AdminContext, kind: Entity, name: str) -> Attributes:

@@ -30,7 +30,6 @@ from dwd.meta.core.control.iam.entities import (
     GENERATION,
     INTERNAL_USERS,
     MINIO_USER,
-    NO_NEW_BUCKETS,
     STS_USER,
     YES,
     Entity,
@@ -41,7 +40,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.meta.replicated.release_1_4 import is_hidden_user, require_ordinary
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
-from dwd.objects.iam import child_keys, logins
+from dwd.objects.iam import child_keys, logins, own_buckets
 from dwd.objects.iam.sessions import SESSION_PREFIX
 from dwd.runtime.turns import run_in_steps
 
@@ -108,10 +107,10 @@ async def set_user(
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     require_ordinary(Entity.USER, name)
     if no_new_buckets is not None:
-        require_restrictable_user(admin=no_new_buckets and (await read_user(context, name)).user.admin)
-        await iam.commit_iam_edits(
-            context, build_edit(Entity.USER, name, {NO_NEW_BUCKETS: YES if no_new_buckets else ""})
-        )
+        is_admin = (await read_user(context, name)).user.admin
+        require_restrictable_user(admin=no_new_buckets and is_admin)
+        if not is_admin:
+            await iam.commit_iam_edits(context, own_buckets.build_attachment(name, present=not no_new_buckets))
     if minio_compatible is not None:
         await iam.commit_iam_edits(
             context, build_edit(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""})

@@ -53,7 +53,7 @@ LOOK_SECONDS = 1.0
 """How often the worker checks whether buffered lines are piling up."""
 LINES_PER_TURN = 16
 CLUSTER = Caller(user="", access_key="", admin=True)
-"""The internal caller that looks up bucket owners."""
+"""The internal caller that looks up the owners and ACLs of buckets."""
 
 _LOST = metrics.counter(
     "dwd.gateway.log_lines_lost",

@@ -1,14 +1,21 @@
-"""Defines the bucket document that records changes of the owner. Storing it changes the owner.
+"""Defines the bucket documents about the owner.
 
-It lists everybody who has owned the bucket, one name on each line, and the current owner last. A bucket that still has
-its first owner has no such document.
+`owners` lists everybody who has owned the bucket, one name on each line, and the current owner last. Storing it changes
+the owner. A bucket that still has its first owner has no such document.
+
+`owner-grant` is `granted NAME` or `created NAME`, and says whether an operator gave the bucket to its owner. It names
+the owner, because a region of release 1.5 changes the owner without it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-OWNERS = "owners"
+OWNERS, OWNER_GRANT = "owners", "owner-grant"
+
+
+def encode_owner_grant(owner: str, *, granted: bool) -> bytes:
+    return f"{'granted' if granted else 'created'} {owner}".encode()
 
 
 def encode_owners(former: Iterable[str], owner: str) -> bytes:

@@ -4,8 +4,8 @@ The cluster stores a number, the active version, that decides which formats and 
 three steps:
 1. It tests the migrations on copies of the data. A failure here changes nothing. The step is skipped if the job is
    forced, or if no rows would change.
-2. It gives the settings that nobody chose the defaults of a new store, and raises the active version to that of the
-   running release. From then on, the earlier release cannot run the cluster.
+2. It gives the settings that nobody chose the defaults of a new store, converts the rights of users, and raises the
+   active version to that of the running release. From then on, the earlier release cannot run the cluster.
 3. It migrates the metadata rows, at the rate that the argument `rows_per_second` sets.
 
 If an operator replaced the binaries manually, no upgrade was recorded. The job then records one, so that it can be
@@ -18,6 +18,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 
 from dwd.api.plugins.registry import CATALOGUE
+from dwd.base import gates
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name
@@ -44,6 +45,7 @@ from dwd.features.upgrade.migrations.engine import (
     estimate_migration_seconds,
 )
 from dwd.features.upgrade.migrations.status import MigrationStatus, State
+from dwd.features.upgrade.user_rights import UserRights
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.settings.commands import ChangeSettings, GetSettingsHistory, SettingEdit, SettingsHistory
 from dwd.meta.core.fencing import FENCED
@@ -67,10 +69,14 @@ class FinalizeKind:
     name = FINALIZE
 
     def __init__(
-        self, context: UpgradeContext, engine: MigrationEngine, convert_records: Callable[[], Awaitable[None]]
+        self,
+        context: UpgradeContext,
+        engine: MigrationEngine,
+        convert_records: Callable[[], Awaitable[None]],
+        rights: UserRights,
     ) -> None:
         self._context, self._store, self._engine = context, context.store, engine
-        self._convert_records = convert_records
+        self._convert_records, self._rights = convert_records, rights
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Checks that the cluster can be finalized, and lists the migrations and whether they prevent a rollback."""
@@ -102,6 +108,7 @@ class FinalizeKind:
                 f"raise the active version to {target} (release {series_for_active_version(target).name})",
                 *map(_describe_migration, migrations),
                 *map(_describe_new_default, defaults.by_finalization),
+                *(await self._rights.describe() if active < gates.OWNER_GRANTS <= target else ()),
                 "daemons of earlier releases can no longer start or join after this",
                 *(() if irreversible else (f"a rollback is still possible after this{condition}",)),
             ),
@@ -143,6 +150,8 @@ class FinalizeKind:
             if job.step_name == RAISE:
                 await self._remove_stored_defaults(job)
                 await self._convert_records()
+                if active < gates.OWNER_GRANTS <= details.version:
+                    await self._rights.convert()
                 await self._engine.activate(job, by=by)
             else:
                 await self._engine.migrate_rows(job, by=by, rows_per_second=pace)

@@ -38,6 +38,7 @@ from dwd.features.upgrade.rpc.vitals import GrpcVitals
 from dwd.features.upgrade.service import UpgradeService
 from dwd.features.upgrade.slots.switcher import SlotSwitcher
 from dwd.features.upgrade.store import UpgradeStore
+from dwd.features.upgrade.user_rights import UserRights
 from dwd.meta.core.control.rows import Role
 from dwd.meta.jobs.kinds import JobKind
 from dwd.runtime import lazy
@@ -51,7 +52,10 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         RegionsKind(region_agent(context), RolloutStore(context.meta, context.clock), context.regions.failover),
         RollbackKind(upgrades, RollbackGuard(service.migrations, dr_context(context))),
         FinalizeKind(
-            upgrades, service.migrations, lambda: convert_records(context.meta, context.clock, context.keyring())
+            upgrades,
+            service.migrations,
+            lambda: convert_records(context.meta, context.clock, context.keyring()),
+            UserRights(context.meta, context.clock),
         ),
     )
 

@@ -148,9 +148,11 @@ def _find_version_of_fields(command: object) -> int | None:
     """Returns the version that the command needs if it uses a field that is newer than its type."""
     if isinstance(command, ChangeIam) and (command.user or any(edit.expected for edit in command.edits)):
         return DETAILS_VERSION
-    if (type(command) is CopyInsideShard and command.trashed) or (type(command) is CreateBucket and command.created):
-        return gates.TRASH
-    if type(command) is RevertKeys and (command.unversioned or any(each.trashed for each in command.reversions)):
+    if type(command) is CreateBucket and (command.without_grant or command.created):
+        return gates.OWNER_GRANTS if command.without_grant else gates.TRASH
+    if (type(command) is CopyInsideShard and command.trashed) or (
+        type(command) is RevertKeys and (command.unversioned or any(each.trashed for each in command.reversions))
+    ):
         return gates.TRASH
     if type(command) is RetireLayouts and command.keep:
         return gates.LAYOUT_GAPS

@@ -12,7 +12,8 @@ The first step that applies decides:
 A bucket policy grants nothing on objects that the bucket's owner does not own. The bucket's owner may delete such
 objects but not read them.
 
-Ownership gives a person from a directory no rights, so that their access ends when they leave a group.
+A bucket's owner counts as such only if an operator gave it the bucket, or while it has the policy `_own-buckets`.
+Otherwise it has just created the bucket, and is treated like any other user.
 
 When writes in two regions conflict, one version may be moved to a separate object key. A request on that key must also
 be allowed on the original key, so that the original key's policies still protect the data.
@@ -47,6 +48,7 @@ class Reason(Enum):
     OUTSIDE_LIMIT = "the policy of the key or session does not allow it"
     IDENTITY_ALLOWS = "a policy of the caller allows it"
     EVERY_USER = "every user may do this"
+    OWN_BUCKETS = "the policy _own-buckets allows it"
     KEEPS_POLICY = "the bucket owner can always read, replace and delete the bucket policy"
     POLICY_DENIES = "the bucket policy denies it"
     KEPT_PRIVATE = "the bucket policy is public, so the public access block restricts access to the owner"
@@ -88,6 +90,8 @@ class BucketRules:
     acl: Acl = ()
     block: PublicAccessBlock = NOTHING_BLOCKED
     former_owners: frozenset[str] = frozenset()
+    is_owner_granted: bool = True
+    """Whether an operator gave the bucket to its owner."""
 
     def transfer(self, stored: ObjectRules) -> ObjectRules:
         """Returns an object's owner and ACL, with the bucket's owner in the place of its former owners."""
@@ -126,8 +130,18 @@ class Request:
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
     @property
-    def may_own(self) -> bool:
-        return self.rights is None or self.rights.may_own
+    def has_own_buckets(self) -> bool:
+        return self.rights is None or self.rights.has_own_buckets
+
+    @property
+    def owns_objects(self) -> bool:
+        return self.rights is None or self.rights.owns_objects
+
+    def has_owner_rights(self, rules: BucketRules) -> bool:
+        user = self.principal.user
+        return self.principal.admin or (
+            bool(user) and user == rules.owner and (rules.is_owner_granted or self.has_own_buckets)
+        )
 
     def with_unverified_email(self) -> Request | None:
         """Returns the request with a role session's unverified email as `jwt:email`, or None if there is none."""
@@ -152,8 +166,7 @@ def transfer_grants(acl: Acl, former: frozenset[str], owner: str) -> Acl:
 
 def decide_access(request: Request, rules: BucketRules) -> Decision:
     """Allows or denies a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
-    principal = request.principal
-    owns = principal.admin or (bool(principal.user) and principal.user == rules.owner and request.may_own)
+    owns = request.has_owner_rights(rules)
     if request.rights is not None and (refusal := _find_identity_denial(request, request.rights)):
         return refusal
     if owns and request.action in _POLICY_ACTIONS:
@@ -179,11 +192,11 @@ def decide_cluster_access(request: Request) -> Decision:
         return refusal
     if request.principal.admin:
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
-    needs_policy = rights is not None and (
-        rights.as_minio or (request.action is Action.CREATE_BUCKET and not rights.creates_buckets)
-    )
-    if request.principal.user and not needs_policy:
-        return Decision(allowed=True, reason=Reason.EVERY_USER)
+    is_creation = request.action is Action.CREATE_BUCKET
+    if request.principal.user and not is_creation and not (rights and rights.as_minio):
+        return Decision(allowed=True, reason=Reason.EVERY_USER)  # the listing shows only what the user can use
+    if request.principal.user and request.has_own_buckets:
+        return Decision(allowed=True, reason=Reason.OWN_BUCKETS)
     return _find_identity_permission(request) or Decision(allowed=False, reason=Reason.NOT_ALLOWED)
 
 
@@ -223,18 +236,18 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
     can_own = bool(principal.user) and not principal.user.startswith(ROLE)  # a role's sessions differ in their rights
     owns_object = object_rules is not None and can_own and object_rules.owner == principal.user
-    if _has_other_owner(request, rules) and (not owns_object or request.may_own):
+    if _has_other_owner(request, rules) and (not owns_object or request.owns_objects):
         if owns_object:
             return Decision(allowed=True, reason=Reason.OWNS_OBJECT)
     elif owns:
-        return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
+        return Decision(allowed=True, reason=Reason.OWNS_BUCKET if rules.is_owner_granted else Reason.OWN_BUCKETS)
     elif owns_object and action in _ON_UPLOADS and _may_have_started_upload(request, rules):
         return Decision(allowed=True, reason=Reason.OWNS_UPLOAD)
     elif rules.policy is not None:
         allowed = rules.policy.find_allow(action, principal, request.resource, request.context)
         if allowed is not None:
             return Decision(allowed=True, reason=Reason.POLICY_ALLOWS, statement=allowed.label)
-    return _decide_by_acl(request, rules)
+    return _decide_by_acl(request, rules, owns=owns)
 
 
 def _may_have_started_upload(request: Request, rules: BucketRules) -> bool:
@@ -255,12 +268,13 @@ def _has_other_owner(request: Request, rules: BucketRules) -> bool:
     )
 
 
-def _decide_by_acl(request: Request, rules: BucketRules) -> Decision:
+def _decide_by_acl(request: Request, rules: BucketRules, *, owns: bool) -> Decision:
     if rules.ownership is not Ownership.ENFORCED:
         action, principal, object_rules = request.action, request.principal, request.found
         ignore_public = rules.block.ignore_public_acls
         bucket_acl, object_acl = rules.acl, object_rules.acl if object_rules else ()
-        if not request.may_own and principal.user in {rules.owner, object_rules and object_rules.owner}:
+        is_creator = not owns and principal.user == rules.owner
+        if is_creator or (not request.owns_objects and object_rules and principal.user == object_rules.owner):
             # Canned ACLs name the owners, so such a grant is only ownership in another form.
             object_acl = tuple(grant for grant in object_acl if grant.grantee != principal.user)
             bucket_acl = tuple(grant for grant in bucket_acl if grant.grantee != rules.owner)

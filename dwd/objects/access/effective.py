@@ -86,7 +86,8 @@ def find_effective_grants(request: Request, rules: BucketRules) -> Generator[Non
     if principal.admin:
         sources.append(("administrator", "is an administrator", request, rules, None))
     if principal.user and principal.user == rules.owner:
-        sources.append(("ownership", "owns the bucket", plain_request, replace(rules, acl=()), None))
+        named = ("ownership", "owns the bucket") if rules.is_owner_granted else ("policy", "policy _own-buckets")
+        sources.append((*named, plain_request, replace(rules, acl=()), None))
     if any(grant.grantee != rules.owner for grant in rules.acl):
         acl = tuple(grant for grant in rules.acl if grant.grantee != rules.owner)
         sources.append(("acl", "bucket ACL", plain_request, replace(rules, owner="", acl=acl), None))

@@ -27,7 +27,7 @@ def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
         return False
     if rights is not None:
         request = replace(request, rights=replace(rights, attached=certain[1], limits=tuple(certain[2:])))
-    owns = request.principal.admin or (bool(rules.owner) and request.principal.user == rules.owner and request.may_own)
+    owns = request.has_owner_rights(rules)
     if rules.ownership is not Ownership.ENFORCED and not owns:  # the owner can turn ACLs off at any time
         return decide_access(request, replace(rules, policy=None, acl=())).allowed
     return decide_access(request, replace(rules, policy=certain[0])).allowed

@@ -23,6 +23,7 @@ from dwd.base.work import Work
 from dwd.objects.access.acl import Acl, Canned, Grant, Group, Permission, canned_acl
 from dwd.objects.access.decide import BucketRules, ObjectRules
 from dwd.objects.access.document import read_policy
+from dwd.objects.access.owner_grant import is_owner_granted
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.public import ALL_BLOCKED, BLOCK_NAMES, NOTHING_BLOCKED, PublicAccessBlock, is_public_policy
 
@@ -65,6 +66,7 @@ def parse_bucket_rules(
         else canned_acl(Canned.PRIVATE, owner, owner),
         block=read_public_access_block(documents) or NOTHING_BLOCKED,
         former_owners=list_former_owners(documents),
+        is_owner_granted=is_owner_granted(owner, documents),
     )
 
 

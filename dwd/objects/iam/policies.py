@@ -13,7 +13,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_policies import limit_key_policy
 from dwd.meta.core.control.iam.details import INLINE, PATH, read_tags, select_prefixed
-from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, LDAP_LOGIN, NO_NEW_BUCKETS, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, LDAP_LOGIN, Attributes, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.caller_names import PRINCIPAL_PATH
 from dwd.objects.access.document import read_minio_statements, read_policy
@@ -21,6 +21,7 @@ from dwd.objects.access.facts import principal_tag_keys
 from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.rights import Rights
+from dwd.objects.iam import own_buckets
 from dwd.objects.iam.logins import read_username
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
@@ -58,15 +59,15 @@ class PolicyReader:
         self._parsed: dict[tuple[Labelled, bool], tuple[Statement, ...]] = {}
 
     async def build_user_rights(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
-        """Returns the rights of the user with attributes `own`, or None if no policy or restriction applies.
+        """Returns the rights of the user with attributes `own`, or None if only `_own-buckets` applies.
 
         `key` and `session` are the policy documents that limit the access key and the session.
         """
         attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
-        is_restricted = NO_NEW_BUCKETS in own or LDAP_LOGIN in own or stands_in_for_minio(self._view)
-        if not (attached or limits or is_restricted or _list_principal_keys(own)):
+        has_own_buckets = own_buckets.is_held(self._view, own)
+        if has_own_buckets and not (attached or limits or LDAP_LOGIN in own or _list_principal_keys(own)):
             return None
-        return await self._build_rights(own, attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
+        return await self._build_rights(own, attached, limits, has_own_buckets=has_own_buckets)
 
     async def build_role_rights(
         self, role: str, *, user: Attributes | None = None, key: str = "", session: str = ""
@@ -75,7 +76,7 @@ class PolicyReader:
         own = self._view.iam_attributes(Entity.ROLE, role)
         attached = self._list_attached(own)
         user_policies = self._list_user_policies(user or {})
-        rights = await self._build_rights(own, attached, _list_limiting_policies(key, session), creates_buckets=False)
+        rights = await self._build_rights(own, attached, _list_limiting_policies(key, session), has_own_buckets=False)
         denials = [
             statement
             for policy in user_policies
@@ -112,7 +113,7 @@ class PolicyReader:
         ]
 
     async def _build_rights(
-        self, own: Attributes, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
+        self, own: Attributes, attached: Sequence[Labelled], limits: Sequence[Labelled], *, has_own_buckets: bool
     ) -> Rights:
         as_minio = stands_in_for_minio(self._view)
         if as_minio and any(_disagree_on_listing(limit, attached) for _, limit in limits):
@@ -122,9 +123,9 @@ class PolicyReader:
                 tuple([statement for policy in attached for statement in await self._parse_statements(policy)])
             ),
             limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
-            creates_buckets=creates_buckets and not as_minio,
+            has_own_buckets=has_own_buckets,
             principal_keys=_list_principal_keys(own),
-            may_own=LDAP_LOGIN not in own,
+            owns_objects=LDAP_LOGIN not in own,
             as_minio=as_minio,
             documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )

@@ -245,9 +245,9 @@ class AdminMethods(ABC):
         'Calls Admin/CreateBucket.\n\nowner: The user who owns the bucket. Empty means the first administrator.\n\nprofile: The fault-tolerance profile. Empty means the cluster\'s default.\n\nencryption: Either "off" or "on". Empty means the cluster\'s default.'
         return self._call('admin', 'Admin', 'CreateBucket', {'name': name, 'owner': owner, 'profile': profile, 'tier': tier, 'criticality': criticality, 'allow_fallback': allow_fallback, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, implicit_rights: Iterable[str] | None = None, disabled: bool | None = None) -> iam_pb2.IamGroup:
-        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\nimplicit_rights: After a change: what the affected users may do without any policy.\n\ndisabled: Its policies do not apply. Only a store that stands in for MinIO allows this.'
-        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'implicit_rights': implicit_rights, 'disabled': disabled}, changing=True)
+    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, disabled: bool | None = None, lost_own_buckets: Iterable[str] | None = None) -> iam_pb2.IamGroup:
+        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\ndisabled: Its policies do not apply. Only a store that stands in for MinIO allows this.\n\nlost_own_buckets: After a change: the users whose default policy `_own-buckets` it replaced.'
+        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'disabled': disabled, 'lost_own_buckets': lost_own_buckets}, changing=True)
 
     def create_iam_role(self, *, name: str | None = None, policies: Iterable[str] | None = None, users: Iterable[str] | None = None, provider: str | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider).\n\nclaims: Required with a provider.\n\nseconds_max: From 900 to 43,200. 0 means 3,600.'
@@ -270,7 +270,7 @@ class AdminMethods(ABC):
         return self._call('tokens', 'Tokens', 'CreateToken', {'name': name, 'role': role, 'user': user, 'scopes': scopes, 'days': days}, changing=True)
 
     def create_user(self, *, name: str | None = None, admin: bool | None = None, no_new_buckets: bool | None = None) -> admin_pb2.User:
-        'Calls Admin/CreateUser.'
+        'Calls Admin/CreateUser.\n\nno_new_buckets: If true, the user starts without the policy `_own-buckets`.'
         return self._call('admin', 'Admin', 'CreateUser', {'name': name, 'admin': admin, 'no_new_buckets': no_new_buckets}, changing=True)
 
     def create_view(self, *, name: str | None = None, pattern: str | None = None, format: str | None = None, comment: str | None = None, replace: bool | None = None, options: Mapping[str, str] | None = None) -> sql_views_pb2.SqlView:
@@ -1301,9 +1301,9 @@ class AdminMethods(ABC):
         'Replaces one document. Errors: InvalidArgument, NotFound, Conflict.\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.\n\nseen_sha256: If set, rules or tags are replaced only while the document of GetBucketConfiguration has this SHA-256, in hex.'
         return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketConfiguration', {'bucket': bucket, 'kind': kind, 'document': document, 'seen_sha256': seen_sha256}, changing=True)
 
-    def set_bucket_owner(self, *, bucket: str | None = None, owner: str | None = None) -> admin_pb2.BucketOwnerChange:
-        "Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer.\n\nowner: A user's name, or a directory login."
-        return self._call('admin', 'Admin', 'SetBucketOwner', {'bucket': bucket, 'owner': owner}, changing=True)
+    def set_bucket_owner(self, *, bucket: str | None = None, owner: str | None = None, without_grant: bool | None = None) -> admin_pb2.BucketOwnerChange:
+        "Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer.\n\nowner: A user's name, or a directory login.\n\nwithout_grant: If true, the user counts only as the bucket's creator, and needs a policy to use it."
+        return self._call('admin', 'Admin', 'SetBucketOwner', {'bucket': bucket, 'owner': owner, 'without_grant': without_grant}, changing=True)
 
     def set_bucket_policy(self, *, bucket: str | None = None, document: str | None = None, allow_public: bool | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
         'Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.\n\nallow_public: If the policy is public, first turns off BlockPublicPolicy and RestrictPublicBuckets.'
@@ -1418,7 +1418,7 @@ class AdminMethods(ABC):
         return self._call('profiles', 'Profiles', 'SetTier', {'tier': tier}, changing=True)
 
     def set_user(self, *, name: str | None = None, enabled: bool | None = None, no_new_buckets: bool | None = None, minio_compatible: bool | None = None, iam_api: bool | None = None, inherit_login: bool | None = None) -> admin_pb2.User:
-        'Calls Admin/SetUser.\n\ninherit_login: If true, ${ldap:username} passes to this person from those who had the login before.'
+        'Calls Admin/SetUser.\n\nno_new_buckets: True detaches the policy `_own-buckets`, and false attaches it.\n\ninherit_login: If true, ${ldap:username} passes to this person from those who had the login before.'
         return self._call('admin', 'Admin', 'SetUser', {'name': name, 'enabled': enabled, 'no_new_buckets': no_new_buckets, 'minio_compatible': minio_compatible, 'iam_api': iam_api, 'inherit_login': inherit_login}, changing=True)
 
     def set_worker(self, *, name: str | None = None, node: str | None = None, paused: bool | None = None, pace: float | None = None) -> admin_pb2.SetWorkerReply:

@@ -15,6 +15,7 @@ from dwd.base.units import KIB
 from dwd.meta.core.control.commands import ChangeIam
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Entity, IamEdit, Verb, build_edit
+from dwd.objects.iam import own_buckets
 from perf.limits.cases import Section, expect, expect_refusal
 from perf.limits.store import Store, apply_offline
 
@@ -88,7 +89,7 @@ def most_policies(store: Store) -> str:
 
 def check_lists(store: Store, count: int) -> None:
     for noun, field, built_in in (
-        ("policy", "policies", len(entities.BUILT_IN_POLICIES)),
+        ("policy", "policies", len((*entities.BUILT_IN_POLICIES, own_buckets.NAME))),
         ("group", "groups", 0),
         ("role", "roles", 0),
         ("oidc", "providers", 0),

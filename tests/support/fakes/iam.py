@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -165,12 +165,12 @@ async def serving(node: Any, **options: Any) -> AsyncIterator[World]:
 
 @asynccontextmanager
 async def iam_world(root: Path, **options: Any) -> AsyncIterator[World]:
-    """The user owner has the buckets one and two, each with the objects a/k and b/k."""
+    """The user owner was given the buckets one and two, each with the objects a/k and b/k."""
     async with object_node(root) as node, serving(node, **options) as world:
         await world.admin("CreateUser", name="owner")
         owner = Caller(user="owner", access_key="", admin=False)
         for bucket in ("one", "two"):
-            await node.service.create_bucket(owner, bucket, deadline=soon())
+            await node.service.create_bucket(replace(owner, admin=True), bucket, deadline=soon())
             for key in ("a/k", "b/k"):
                 await node.service.put(owner, bucket, key, BytesBody(b"x"), headers=ObjectHeaders(), deadline=soon())
         yield world

@@ -28,7 +28,6 @@ from dwd.features.diagnosis.core.machine import BulkFallback, Disk, Machine, Pro
 from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
 from dwd.meta.copy_status import CopyStatus
-from dwd.objects.iam.implicit_rights import ImplicitRight
 from dwd.regions.failover.core.inventory import Finding
 from tests.support.fakes.manual_clock import ManualClock
 
@@ -71,7 +70,6 @@ def sound(**changes: Any) -> Facts:
             "upgrade",
             "metadata_copy",
             "readiness",
-            "rights",
             "logins",
             "admin_policies",
             "trash_off",
@@ -321,12 +319,6 @@ FIRING = [
     ("certificate", "warning", "operator x", certificate("operator", 1)),
     ("certificate", "warning", "s3 listener of n2", listener(**SOON)),
     ("policy-keys", "warning", "aws:sourcevpc", replace(SOUND, absent_keys={("policy", "p"): ["aws:sourcevpc"]})),
-    (
-        "implicit-rights",
-        "advice",
-        "ann: owns b",
-        sound(rights=[ImplicitRight("ann", "owns b", "dwctl bucket set b --owner bob")]),
-    ),
     ("minio-admin-actions", "advice", "only S3 rights", sound(admin_policies=["consoleAdmin"])),
     ("reused-login", "warning", "had the login ann", sound(logins={"ldap-1": "ann"})),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),

@@ -45,6 +45,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
 from dwd.meta.core.control.users import KEYS_PER_USER_MAX, USERS_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.iam import own_buckets
 from dwd.runtime.turns import run_in_steps
 
 _EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
@@ -65,7 +66,11 @@ class UserEntry(Entry):
     admin: bool = False
     """It cannot be changed. The oldest administrator is never pruned."""
     enabled: bool = True
-    no_new_buckets: bool = False
+    no_new_buckets: bool | None = None
+    """True detaches the policy `_own-buckets`, and false attaches it. If omitted, the user keeps what it has.
+
+    A new user has that policy until it gets another policy or a group.
+    """
     minio_compatible: bool = False
     policies: Names = ()
     groups: Names = ()
@@ -116,9 +121,14 @@ class UserHandler(Handler[UserEntry]):
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
     def normalize(self, name: str, wanted: UserEntry, current: UserEntry | None, /) -> UserEntry:
-        """People from the directory need a policy to create buckets, unless the file says otherwise."""
-        if entities.is_ldap_user(name) and "no_new_buckets" not in wanted.model_fields_set and current:
-            wanted = wanted.model_copy(update={"no_new_buckets": current.no_new_buckets})
+        """Fills in what becomes of `_own-buckets` if the file does not say. No omission attaches that policy."""
+        old = current or UserEntry()
+        if wanted.admin:
+            wanted = wanted.model_copy(update={"no_new_buckets": wanted.no_new_buckets or None})
+        elif wanted.no_new_buckets is None:
+            is_default = own_buckets.is_default(self.view, self.view.iam_attributes(Entity.USER, name))
+            is_replaced = is_default and _list_policy_sources(wanted) - _list_policy_sources(old)
+            wanted = wanted.model_copy(update={"no_new_buckets": True if is_replaced else old.no_new_buckets})
         return super().normalize(name, wanted, current)
 
     def list_references(self, _name: str, entry: UserEntry) -> Iterable[Reference]:
@@ -176,7 +186,7 @@ class UserHandler(Handler[UserEntry]):
         return UserEntry(
             admin=row.admin,
             enabled=row.standing is Standing.ENABLED,
-            no_new_buckets=entities.NO_NEW_BUCKETS in attributes,
+            no_new_buckets=_decode_no_new_buckets(attributes),
             minio_compatible=entities.MINIO_USER in attributes,
             policies=tuple(Entity.POLICY.list_referenced(attributes)),
             groups=tuple(Entity.GROUP.list_referenced(attributes)),
@@ -285,6 +295,16 @@ class KeyHandler(Handler[KeyEntry]):
             expires=_decode_time(int(limits[entities.EXPIRES])) if entities.EXPIRES in limits else None,
             policy=json.loads(limits.get(entities.DOCUMENT, "null").encode()),
         )
+
+
+def _decode_no_new_buckets(attributes: entities.Attributes) -> bool | None:
+    if entities.NO_NEW_BUCKETS in attributes:
+        return True
+    return False if own_buckets.is_attached(attributes) else None
+
+
+def _list_policy_sources(entry: UserEntry) -> set[tuple[str, str]]:
+    return {(field, name) for field in ("policies", "groups", "inline_policies") for name in getattr(entry, field)}
 
 
 def _has_unlisted_keys(user: str) -> bool:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import field
 
+from dwd.api.admin.bucket_owner import require_owner_can_read
 from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.users import read_user
@@ -176,9 +177,9 @@ async def create_share_link(
     query = [("versionId", version)] if version else []
     if keys is None:
         query.append((CREATOR, compute_creator_id(context.meta.view, by)))
-        keys = await _find_signing_key(
-            context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner
-        )
+        owner = (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner
+        keys = await _find_signing_key(context, owner)
+        await require_owner_can_read(context, owner, bucket, key, version)
     request = Request(method="GET", key=key, query=tuple(query))
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)

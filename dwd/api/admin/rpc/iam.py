@@ -6,8 +6,7 @@ import asyncio
 import json
 import secrets
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
-from itertools import chain
+from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from dwd.api.admin import iam, iam_details, users
@@ -24,18 +23,17 @@ from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
-from dwd.objects.iam import oidc
-from dwd.objects.iam.implicit_rights import find_implicit_rights
+from dwd.objects.iam import oidc, own_buckets
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
+from dwd.runtime.turns import run_in_steps
 
 M = TypeVar("M")
 CLAIMS_MAX = 50
-NOTES_MAX = 10
 CLAIM_CHARACTERS_MAX = 512
 PROVIDER_CHARACTERS_MAX = 128 * KIB
 
@@ -50,6 +48,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return reply
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:
+        if request.name == own_buckets.NAME:
+            policy = await self._describe_own_buckets()
+            policy.document = own_buckets.DOCUMENT
+            return policy
         await (
             self._refresh_view()
             if request.name in BUILT_IN
@@ -64,18 +66,16 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def ListIamPolicies(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamPoliciesReply:
         own = await self._describe_all(Entity.POLICY, self._describe_policy)
-        return pb.ListIamPoliciesReply(policies=[*map(self._describe_policy, BUILT_IN), *own])
+        built_in = [*map(self._describe_policy, BUILT_IN), await self._describe_own_buckets()]
+        return pb.ListIamPoliciesReply(policies=[*built_in, *own])
 
     async def DeleteIamPolicy(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        if request.name in BUILT_IN:
+        if request.name in {*BUILT_IN, own_buckets.NAME}:
             raise InvalidArgument("iam.built_in", f"policy {request.name} is built in", hint="detach it instead")
         return await self._delete(Entity.POLICY, request.name)
 
     async def AttachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        reply = await self._attach_or_detach_policy(request, present=True)
-        members = (self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)) for name in request.groups)
-        reply.implicit_rights.extend(await self._list_implicit_rights(chain(request.users, *members)))
-        return reply
+        return await self._attach_or_detach_policy(request, present=True)
 
     async def DetachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
         return await self._attach_or_detach_policy(request, present=False)
@@ -88,9 +88,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             attributes |= iam.encode_group_state(self._context, enabled=False)
         group = iam.build_create_edit(self._context, Entity.GROUP, request.name, attributes)
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
-        await iam.commit_iam_edits(self._context, group, *members)
+        replaced = await iam.commit_iam_edits(self._context, group, *members)
         reply = self._describe_group(request.name)
-        reply.implicit_rights.extend(await self._list_implicit_rights(request.users))
+        reply.lost_own_buckets.extend(replaced)
         return reply
 
     async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
@@ -102,9 +102,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if request.HasField("enabled"):
             state = iam.encode_group_state(self._context, enabled=request.enabled)
             edits.append(build_edit(Entity.GROUP, request.name, state))
-        await iam.commit_iam_edits(self._context, *edits)
+        replaced = await iam.commit_iam_edits(self._context, *edits)
         reply = self._describe_group(request.name)
-        reply.implicit_rights.extend(await self._list_implicit_rights(request.add_users))
+        reply.lost_own_buckets.extend(replaced)
         return reply
 
     async def DeleteIamGroup(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
@@ -231,6 +231,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         )
 
     async def _attach_or_detach_policy(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
+        if request.name == own_buckets.NAME:
+            return await self._attach_or_detach_own_buckets(request, present=present)
         named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}
         reference, edits = Entity.POLICY.reference(request.name), []
         for kind, names in named.items():
@@ -241,8 +243,31 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             )
         if not edits:
             raise InvalidArgument("iam.nobody", "a user, a group or a role is required", hint="name at least one")
-        await iam.commit_iam_edits(self._context, *edits)
-        return self._describe_policy(request.name)
+        replaced = await iam.commit_iam_edits(self._context, *edits)
+        reply = self._describe_policy(request.name)
+        reply.lost_own_buckets.extend(replaced)
+        return reply
+
+    async def _attach_or_detach_own_buckets(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
+        if request.groups or request.roles or not request.users:
+            raise InvalidArgument("iam.invalid", f"only users can have {own_buckets.NAME}", hint="name only users")
+        names = [await users.resolve_name(self._context, name) for name in request.users]
+        await self._refresh_view()
+        for name in names:
+            user = (await users.read_user(self._context, name)).user
+            users.require_restrictable_user(admin=user.admin)
+            if not (present or own_buckets.is_listed(self._context.meta.view, user)):
+                message = f"user {name!r} does not have policy {own_buckets.NAME}"
+                raise NotFound("iam.not_linked", message, hint="see `dwctl user list`")
+        await iam.commit_iam_edits(
+            self._context, *(own_buckets.build_attachment(name, present=present) for name in names)
+        )
+        return await self._describe_own_buckets()
+
+    async def _describe_own_buckets(self) -> pb.IamPolicy:
+        await self._refresh_view()
+        holders = await run_in_steps(own_buckets.list_holders(self._context.meta.view))
+        return pb.IamPolicy(name=own_buckets.NAME, built_in=True, users=holders)
 
     async def _build_link_edits(
         self, kind: Entity, reference: str, added: Sequence[str], removed: Sequence[str] = ()
@@ -265,11 +290,6 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             *iam.build_link_edits(kind, added, reference, present=True),
             *iam.build_link_edits(kind, removed, reference, present=False),
         ]
-
-    async def _list_implicit_rights(self, names: Iterable[str]) -> list[str]:
-        rights = [str(right) async for right in find_implicit_rights(self._context.meta.view, dict.fromkeys(names))]
-        omitted = len(rights) - NOTES_MAX
-        return [*rights[:NOTES_MAX], f"and {omitted} more: see `dwctl doctor`"] if omitted > 0 else rights
 
     async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
         await iam.commit_iam_edits(self._context, *before, build_edit(kind, name, {}, Verb.DELETE))

@@ -20,7 +20,7 @@ from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
 from dwd.meta.core.control.iam.details import DESCRIPTION, IAM_API, KEY_NAME
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, LDAP_LOGIN, MINIO_USER, NO_NEW_BUCKETS, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, LDAP_LOGIN, MINIO_USER, Entity
 from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, Domain, NodeAddresses, Standing
@@ -31,7 +31,9 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.access.owner_grant import is_owner_granted
 from dwd.objects.context import bucket_info
+from dwd.objects.iam import own_buckets
 from dwd.objects.iam.child_keys import find_parent
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.key_use import read_last_uses
@@ -107,7 +109,9 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
 
     async def SetBucketOwner(self, request: pb.SetBucketOwnerRequest, context: Context) -> pb.BucketOwnerChange:
         owner = await users.resolve_name(self._context, request.owner)
-        former = await bucket_owner.change_owner(self._context, request.bucket, owner)
+        former = await bucket_owner.change_owner(
+            self._context, request.bucket, owner, granted=not request.without_grant
+        )
         notes = bucket_owner.list_consequences(self._context.meta.view, request.bucket, former, owner)
         return pb.BucketOwnerChange(bucket=request.bucket, owner=owner, former_owner=former, notes=notes)
 
@@ -295,6 +299,7 @@ def _describe_bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
     return pb.Bucket(
         name=info.name,
         owner=info.owner,
+        without_grant=not is_owner_granted(info.owner, context.meta.view.documents(info.name)),
         profile=info.policy.profile,
         created_unix_ms=info.created_unix_ms,
         tier=tier_name(info.policy.tier),
@@ -310,16 +315,17 @@ def _describe_bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
 
 def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str, int]) -> pb.User:
     attributes = control.iam_attributes(Entity.USER, view.user.name)
+    has_own_buckets = own_buckets.is_listed(control, view.user)
     return pb.User(
         name=view.user.name,
         admin=view.user.admin,
         enabled=view.user.standing is Standing.ENABLED,
         created_unix_ms=stamp_ms(view.user.created),
         keys=[key_message(control, row, uses) for row in view.keys],
-        policies=Entity.POLICY.list_referenced(attributes),
+        policies=[*([own_buckets.NAME] if has_own_buckets else []), *Entity.POLICY.list_referenced(attributes)],
         groups=Entity.GROUP.list_referenced(attributes),
         roles=Entity.ROLE.list_referenced(attributes),
-        no_new_buckets=NO_NEW_BUCKETS in attributes,
+        no_new_buckets=not (view.user.admin or has_own_buckets),
         minio_compatible=MINIO_USER in attributes,
         ldap_login=attributes.get(LDAP_LOGIN, ""),
         ldap_suspended=explain_suspension(control, view.user.name),

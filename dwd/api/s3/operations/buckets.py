@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from dwd.api.s3.access_logs import CLUSTER
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.bucket_access import read_ownership_header
 from dwd.api.s3.core.listing import buckets_document, read_buckets_query
@@ -104,8 +105,11 @@ async def _enable_object_lock(exchange: Exchange) -> None:
 
 
 async def _require_same_acl(exchange: Exchange, requested: AclSpec | None) -> None:
-    """Raises AlreadyExists unless the existing bucket has the requested ACL."""
-    existing = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
+    """Raises AlreadyExists unless the existing bucket has the requested ACL.
+
+    Only the bucket's owner gets here. It may repeat its request even if no policy lets it read the ACL.
+    """
+    existing = await exchange.access.bucket_acl(CLUSTER, exchange.head.bucket, deadline=exchange.deadline())
     spec = requested or AclSpec(canned=Canned.PRIVATE)
     if existing.acl != spec.acl(existing.owner, existing.owner):
         raise AlreadyExists(

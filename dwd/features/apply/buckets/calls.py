@@ -72,8 +72,9 @@ class BucketChange:
             yield Call(CREATE, at_rest | _pick_fields(wanted, "owner", *PLACEMENT))
         elif self.differs("compression", "encryption", "named_key"):
             yield Call("Keys/SetBucketAtRest", at_rest)
-        if self.changes_owner:
-            yield Call("Admin/SetBucketOwner", {"bucket": self.name, "owner": wanted.owner})
+        if wanted.owner and (self.changes_owner or self.differs("owner_grant")):
+            fields = {"bucket": self.name, "owner": wanted.owner, "without_grant": not wanted.owner_grant}
+            yield Call("Admin/SetBucketOwner", fields)
         yield from self._plan_document_calls()
         yield from self._plan_limit_calls()
         yield from self._plan_replication_calls()

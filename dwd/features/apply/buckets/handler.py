@@ -38,6 +38,7 @@ from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.access.acl import Canned, canned_acl, is_public
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.document import read_policy
+from dwd.objects.access.owner_grant import is_owner_granted
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import is_public_policy
 from dwd.objects.access.stored_format import ACL, POLICY, read_public_access_block, stored_ownership
@@ -88,6 +89,8 @@ class BucketHandler(Handler[Bucket]):
                 encode = self._encode_rules if isinstance(value, S3Document) else _encode_document
                 fields[key] = self._decode(key, encode(key, value))
         owner = wanted.owner or fields.get("owner")
+        if current and owner != current.owner:
+            fields["owner_grant"] = wanted.owner_grant
         if wanted.acl and owner and build_acl(wanted.acl) == canned_acl(Canned.PRIVATE, owner, owner):
             fields["acl"] = None
         path_ids = {line.strip().partition("=/")[0] for line in reveal_secret(wanted.notification_paths).splitlines()}
@@ -115,6 +118,8 @@ class BucketHandler(Handler[Bucket]):
         change, public_policy = BucketChange(name, wanted, current), False
         if current is None and self.view.bucket(name):
             raise InvalidArgument("config.invalid", "the cluster manages this bucket", hint="remove it from the file")
+        if not (wanted.owner or wanted.owner_grant):
+            raise InvalidArgument("config.invalid", "`owner_grant: false` needs an owner", hint="add `owner`")
         check_storage(self.context, change)
         check_regions(self.context, change)
         if change.changes_owner:
@@ -185,6 +190,7 @@ class BucketHandler(Handler[Bucket]):
         block, ownership = read_public_access_block(documents), stored_ownership(documents)
         fields: dict[str, Any] = {
             "owner": row.owner,
+            "owner_grant": is_owner_granted(row.owner, documents),
             "profile": row.profile or AUTO,
             "tier": tier_name(row.tier),
             "criticality": row.criticality.name.lower(),

@@ -136,6 +136,8 @@ class Bucket(Entry):
 
     owner: str | None = None
     """The default is the first administrator."""
+    owner_grant: bool = True
+    """If false, the owner counts only as the bucket's creator, and needs a policy to use it."""
     profile: Keyword | None = None
     """Such as auto, replica-3 or rs-4-2. A change starts a job that converts the stored data."""
     tier: Keyword = ""

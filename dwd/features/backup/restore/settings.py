@@ -17,7 +17,7 @@ from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
 from dwd.base.errors import InvalidArgument, SafetyRefused
-from dwd.base.formats.bucket_owners import OWNERS, encode_owners, list_former_owners
+from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS, encode_owners, list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
 from dwd.base.ids import stamp_ms
 from dwd.base.policy import AUTO, Policy
@@ -244,7 +244,7 @@ class Settings:
                 criticality=policy.criticality,
                 allow_fallback=policy.allow_fallback,
             )
-            yield from self._restore_documents(name, saved, (OWNERS,))
+            yield from self._restore_documents(name, saved, (OWNER_GRANT, OWNERS))
             if saved.quota != NO_QUOTA:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
             yield from self._restore_bucket_settings(name, saved.settings)
@@ -264,7 +264,7 @@ class Settings:
         left_out = [
             kind
             for kind, document in saved.documents
-            if kind not in {OWNERS, SEEDED}
+            if kind not in {OWNERS, OWNER_GRANT, SEEDED}
             and present.get(kind) != document
             and (kind in present or not (self._spec.connect if kind in ACTING else is_configured))
         ]
@@ -357,7 +357,7 @@ class Settings:
                 self.notes.append(
                     f"bucket {name} is restored without its replication settings, which refer to other regions"
                 )
-            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL - {OWNERS}))
+            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL - {OWNERS, OWNER_GRANT}))
             if self._policies_differ and POLICY in documents:
                 self.notes.append(
                     f"bucket {name} is restored without its access rules, since only one store stands in for MinIO"

@@ -40,6 +40,7 @@ from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import parse_bucket_rules
+from dwd.objects.iam import own_buckets
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.revoked_links import end_links_of
 from dwd.runtime.turns import run_in_steps
@@ -181,6 +182,7 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
     rights = (
         *(("admin of all buckets",) if row.admin else ()),
         *(("manages users and policies through the IAM API",) if IAM_API in iam_record else ()),
+        *((f"policy {own_buckets.NAME}",) if own_buckets.is_listed(view, row) else ()),
         *(f"policy {name}" for name in _list_policies(iam_record)),
         *(
             _format_policies(view, kind, name)
@@ -226,7 +228,7 @@ def _list_grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
 
     Policy conditions and Deny statements are ignored, so the actual access may be narrower.
     """
-    yield f"user/{rules.owner}", f"owns {bucket}"
+    yield f"user/{rules.owner}", f"owns {bucket}" if rules.is_owner_granted else f"created {bucket}"
     for grant in rules.acl:
         right = f"{bucket}: {grant.permission.value} via ACL"
         if not isinstance(grant.grantee, Group) and grant.grantee != rules.owner:

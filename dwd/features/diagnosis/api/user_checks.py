@@ -1,4 +1,4 @@
-"""Adds the checks of `dwctl doctor` for users who can do more, or less, than their policies suggest."""
+"""Adds the checks of `dwctl doctor` for users who can do less than their policies suggest."""
 
 from __future__ import annotations
 
@@ -8,24 +8,15 @@ from collections.abc import Iterator
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts
-from dwd.meta.core.control.iam.details import INLINE
-from dwd.meta.core.control.iam.entities import Entity, is_ldap_user
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.iam.directory import explain_suspension
-from dwd.objects.iam.implicit_rights import ImplicitRight, find_implicit_rights
 from dwd.objects.iam.logins import WITHHELD, read_login
 from dwd.objects.iam.policies import read_policy_document
 from dwd.objects.iam.stored_policies import read_stored_policies
 
-RIGHTS, LOGINS = "rights", "logins"
+LOGINS = "logins"
 ADMIN_POLICIES = "admin_policies"
-
-
-async def _gather_rights(context: FeatureContext) -> list[ImplicitRight]:
-    view = context.meta.view
-    holders = view.list_users_with_attribute(Entity.POLICY.reference(""), Entity.GROUP.reference(""), INLINE)
-    users = [name for name in holders if not is_ldap_user(name)]
-    return [right async for right in find_implicit_rights(view, users)] if users else []
 
 
 async def _gather_admin_policies(context: FeatureContext) -> list[str]:
@@ -46,17 +37,6 @@ async def _gather_withheld_logins(context: FeatureContext) -> dict[str, str]:
     if users and [name async for _, name, policy in read_stored_policies(view) if LDAP_USERNAME in policy.keys]:
         return {user: read_login(view, user) for user in users}
     return {}
-
-
-@check(
-    "implicit-rights",
-    "A user can do more than their policies say",
-    "A policy such as readonly adds rights. It does not take away those that every user or owner has.",
-    RIGHTS,
-)
-def check_implicit_rights(facts: Facts) -> Iterator[DoctorFinding]:
-    for right in facts.of_features.get(RIGHTS, ()):
-        yield advice(f"user {right.user}", right.description, right.remedy)
 
 
 @check(
@@ -83,10 +63,9 @@ def check_admin_policies(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 CHECKS = FeatureChecks(
-    checks=(check_implicit_rights, check_reused_logins, check_admin_policies),
+    checks=(check_reused_logins, check_admin_policies),
     after="policy-keys",
     sources={
-        RIGHTS: _gather_rights,
         LOGINS: _gather_withheld_logins,
         ADMIN_POLICIES: _gather_admin_policies,
     },

@@ -6,6 +6,7 @@ Deleting a bucket takes two commands: one begins the deletion, and another cance
 from __future__ import annotations
 
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.bucket_owners import OWNER_GRANT, encode_owner_grant
 from dwd.base.settings.keys import Scope
 from dwd.meta.core.control import documents, quotas
 from dwd.meta.core.control.commands import (
@@ -15,6 +16,7 @@ from dwd.meta.core.control.commands import (
     FinishDeleteBucket,
     Holder,
     SetBucketAtRest,
+    SetBucketDocument,
     SetBucketPolicy,
 )
 from dwd.meta.core.control.keyring_version import require_current_key
@@ -66,6 +68,11 @@ def create_bucket(control: Control, command: CreateBucket, at: At) -> Receipt:
             int(command.allow_fallback),
         ),
     )
+    if command.without_grant:
+        document = encode_owner_grant(command.owner, granted=False)
+        _ = documents.set_document(
+            control, SetBucketDocument(bucket=command.name, kind=OWNER_GRANT, document=document, fenced=False), at
+        )
     control.touched.add(Part.BUCKETS)
     return Receipt(index=at.index, stamp=at.stamp, count=at.index)
 

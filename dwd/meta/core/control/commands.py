@@ -230,6 +230,8 @@ class CreateBucket:
     allow_fallback: bool = False
     created: int = 0
     """The creation timestamp of a bucket that returns from the trash."""
+    without_grant: bool = False
+    """Whether to record, in the same step, that the owner has only created the bucket."""
 
 
 @frozen

@@ -1920,6 +1920,7 @@ class Bucket(_message.Message):
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
+    WITHOUT_GRANT_FIELD_NUMBER: _builtins.int
     TIER_FIELD_NUMBER: _builtins.int
     CRITICALITY_FIELD_NUMBER: _builtins.int
     ALLOW_FALLBACK_FIELD_NUMBER: _builtins.int
@@ -1937,6 +1938,8 @@ class Bucket(_message.Message):
     created_unix_ms: _builtins.int
     objects: _builtins.int
     bytes: _builtins.int
+    without_grant: _builtins.bool
+    """If true, the owner has only created the bucket, and needs a policy to use it."""
     tier: _builtins.str
     """The tier of the bucket. Empty means the cluster's tier."""
     criticality: _builtins.str
@@ -1965,6 +1968,7 @@ class Bucket(_message.Message):
         created_unix_ms: _builtins.int = ...,
         objects: _builtins.int = ...,
         bytes: _builtins.int = ...,
+        without_grant: _builtins.bool = ...,
         tier: _builtins.str = ...,
         criticality: _builtins.str = ...,
         allow_fallback: _builtins.bool = ...,
@@ -1979,7 +1983,7 @@ class Bucket(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "region_warning", b"region_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
     _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015
@@ -2041,18 +2045,22 @@ class SetBucketOwnerRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
+    WITHOUT_GRANT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     owner: _builtins.str
     """A user's name, or a directory login."""
+    without_grant: _builtins.bool
+    """If true, the user counts only as the bucket's creator, and needs a policy to use it."""
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         owner: _builtins.str = ...,
+        without_grant: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "owner", b"owner"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "owner", b"owner", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2627,7 +2635,7 @@ class User(_message.Message):
     enabled: _builtins.bool
     created_unix_ms: _builtins.int
     no_new_buckets: _builtins.bool
-    """If true, the user creates buckets only where a policy allows s3:CreateBucket."""
+    """If true, the user lacks the policy `_own-buckets`, and is no administrator."""
     minio_compatible: _builtins.bool
     """If true, the user may call AssumeRole with a placeholder role, as in MinIO."""
     ldap_login: _builtins.str
@@ -2867,6 +2875,7 @@ class CreateUserRequest(_message.Message):
     name: _builtins.str
     admin: _builtins.bool
     no_new_buckets: _builtins.bool
+    """If true, the user starts without the policy `_own-buckets`."""
     def __init__(
         self,
         *,
@@ -2895,6 +2904,7 @@ class SetUserRequest(_message.Message):
     name: _builtins.str
     enabled: _builtins.bool
     no_new_buckets: _builtins.bool
+    """True detaches the policy `_own-buckets`, and false attaches it."""
     minio_compatible: _builtins.bool
     iam_api: _builtins.bool
     inherit_login: _builtins.bool

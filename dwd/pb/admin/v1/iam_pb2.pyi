@@ -167,7 +167,7 @@ class IamPolicy(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     ABSENT_KEYS_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
-    IMPLICIT_RIGHTS_FIELD_NUMBER: _builtins.int
+    LOST_OWN_BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """The policy in JSON, as it was submitted."""
@@ -189,8 +189,8 @@ class IamPolicy(_message.Message):
         """Only GetIamPolicy returns them."""
 
     @_builtins.property
-    def implicit_rights(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """After a change: what the affected users may do without any policy."""
+    def lost_own_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """After a change: the users whose default policy `_own-buckets` it replaced."""
 
     def __init__(
         self,
@@ -203,11 +203,11 @@ class IamPolicy(_message.Message):
         roles: _abc.Iterable[_builtins.str] | None = ...,
         absent_keys: _abc.Iterable[_builtins.str] | None = ...,
         details: _admin_pb2.IamDetails | None = ...,
-        implicit_rights: _abc.Iterable[_builtins.str] | None = ...,
+        lost_own_buckets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "implicit_rights", b"implicit_rights", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -296,8 +296,8 @@ class IamGroup(_message.Message):
     USERS_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
     INLINE_POLICIES_FIELD_NUMBER: _builtins.int
-    IMPLICIT_RIGHTS_FIELD_NUMBER: _builtins.int
     DISABLED_FIELD_NUMBER: _builtins.int
+    LOST_OWN_BUCKETS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     disabled: _builtins.bool
     """Its policies do not apply. Only a store that stands in for MinIO allows this."""
@@ -310,8 +310,8 @@ class IamGroup(_message.Message):
         """Their names. Only SetIamDetails changes them."""
 
     @_builtins.property
-    def implicit_rights(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """After a change: what the affected users may do without any policy."""
+    def lost_own_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """After a change: the users whose default policy `_own-buckets` it replaced."""
 
     def __init__(
         self,
@@ -320,12 +320,12 @@ class IamGroup(_message.Message):
         users: _abc.Iterable[_builtins.str] | None = ...,
         policies: _abc.Iterable[_builtins.str] | None = ...,
         inline_policies: _abc.Iterable[_builtins.str] | None = ...,
-        implicit_rights: _abc.Iterable[_builtins.str] | None = ...,
         disabled: _builtins.bool | None = ...,
+        lost_own_buckets: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled", "implicit_rights", b"implicit_rights", "inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled", "inline_policies", b"inline_policies", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__disabled: _TypeAlias = _typing.Literal["disabled"]  # noqa: Y015
     _WhichOneofArgType__disabled: _TypeAlias = _typing.Literal["_disabled", b"_disabled"]  # noqa: Y015

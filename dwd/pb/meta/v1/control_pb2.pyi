@@ -1646,6 +1646,7 @@ class CreateBucket(_message.Message):
     CRITICALITY_FIELD_NUMBER: _builtins.int
     ALLOW_FALLBACK_FIELD_NUMBER: _builtins.int
     CREATED_FIELD_NUMBER: _builtins.int
+    WITHOUT_GRANT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     owner: _builtins.str
     profile: _builtins.str
@@ -1654,6 +1655,7 @@ class CreateBucket(_message.Message):
     criticality: Global___Criticality.ValueType
     allow_fallback: _builtins.bool
     created: _builtins.int
+    without_grant: _builtins.bool
     @_builtins.property
     def at_rest(self) -> Global___AtRest: ...
     def __init__(
@@ -1668,10 +1670,11 @@ class CreateBucket(_message.Message):
         criticality: Global___Criticality.ValueType = ...,
         allow_fallback: _builtins.bool = ...,
         created: _builtins.int = ...,
+        without_grant: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["at_rest", b"at_rest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "at_rest", b"at_rest", "created", b"created", "criticality", b"criticality", "name", b"name", "owner", b"owner", "profile", b"profile", "sealed_key", b"sealed_key", "tier", b"tier"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "at_rest", b"at_rest", "created", b"created", "criticality", b"criticality", "name", b"name", "owner", b"owner", "profile", b"profile", "sealed_key", b"sealed_key", "tier", b"tier", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -50,7 +50,7 @@ async def test_access_is_explained_shown_and_set_for_new_buckets(tmp_path: Path)
             found = await service.ExplainAccess(request, NOBODY)
             return f"{found.allowed} {found.reason} {found.statement}".strip()
 
-        assert await ask("ann", "s3:PutObject", "k") == "True the caller owns the bucket"
+        assert await ask("ann", "s3:PutObject", "k") == "True the policy _own-buckets allows it"
         assert await ask("bob", "GetObject", "k", aws_sourceIp="10.1.1.1") == (
             "True the bucket policy allows it office"
         )

@@ -51,7 +51,6 @@ QUIET = [
     ("audit-gap", DOWN),
     ("later-changes", DOWN),
     ("failover-not-ready", sound(readiness=())),
-    ("implicit-rights", sound(rights=[])),
     ("minio-admin-actions", sound(admin_policies=[])),
     ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),

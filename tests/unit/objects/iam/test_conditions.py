@@ -70,6 +70,7 @@ def test_part_names_only_the_key_of_its_upload() -> None:
 
 async def test_location_constraint_decides(world: World) -> None:
     owner, condition = await world.key("owner"), {"s3:LocationConstraint": "us-east-1", "aws:RequestTag/a": "b"}
+    await world.admin("AttachIamPolicy", name="_own-buckets", users=["owner"])
     await deny(world, "CreateBucket", StringEquals=condition)
     configuration = {"LocationConstraint": "us-east-1", "Tags": [{"Key": "a", "Value": "b"}]}
     assert await owner.code("create_bucket", Bucket="new", CreateBucketConfiguration=configuration) == DENIED

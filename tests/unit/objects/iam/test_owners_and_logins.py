@@ -102,23 +102,6 @@ async def test_regions_agree_on_the_later_owner_and_forget_the_deleted_one(tmp_p
             assert view.has_owned("u", view.bucket(BUCKET))
 
 
-async def test_attaching_a_policy_names_the_other_rights_until_they_end(world):
-    async def list_remedies(name):
-        reply = await world.admin("AttachIamPolicy", name=name, users=["owner"])
-        return [right.split("`")[1] for right in reply.implicit_rights]
-
-    assert await list_remedies("readwrite") == []
-    await world.admin("DetachIamPolicy", name="readwrite", users=["owner"])
-    remedies = ["dwctl user set owner --no-create-buckets", "dwctl bucket set one --owner USER"]
-    assert await list_remedies("readonly") == remedies
-    assert len((await world.admin("CreateIamGroup", name="team", users=["owner"])).implicit_rights) == 2
-    await world.admin("SetUser", name="owner", no_new_buckets=True)
-    await world.user("bob")
-    for bucket in ("one", "two"):
-        await world.admin("SetBucketOwner", bucket=bucket, owner="bob")
-    assert await list_remedies("readonly") == []
-
-
 @pytest.mark.parametrize("events", [(), ("renamed",), ("deleted",), ("renamed", "deleted")])
 async def test_home_folder_passes_to_a_namesake_only_on_request(world, events):
     first = await join(world, FIRST, "a")

@@ -7,7 +7,8 @@ An entity is a set of attributes with text values. An attribute named KIND:NAME 
     provider   created, issuer, audiences, authority, keys
     group      created, policy:NAME, disabled
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
-    user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, minio-compatible
+    user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, own-buckets,
+               minio-compatible
     key        expires, document, generation (set if the key was imported), name, description
 
 The module `details` defines more attributes, such as tags and inline policies.
@@ -26,7 +27,7 @@ VERSION = gates.IAM
 CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "no-new-buckets"
 ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
-MINIO_USER = "minio-compatible"
+MINIO_USER, OWN_BUCKETS = "minio-compatible", "own-buckets"
 YES = "yes"
 DIGEST_KEY_PREFIX = "deleted/key/"
 """Starts the IDs of the access keys that carry HMAC keys for revoked secrets. They are no credentials."""

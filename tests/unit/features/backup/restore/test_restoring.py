@@ -13,7 +13,7 @@ import pytest
 
 from dwd.api.admin import users
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused
-from dwd.base.formats.bucket_owners import OWNERS, encode_owners
+from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS, encode_owner_grant, encode_owners
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.base.units import MIB, format_bytes
@@ -340,6 +340,18 @@ async def test_backups_restore_from_before_and_after_a_change_of_owner(site: Sit
     await fresh.restore()
     for view in (site.meta.view, fresh.meta.view):
         assert (view.bucket("photos").owner, view.documents("photos")[OWNERS]) == ("eve", owners)
+
+
+async def test_restore_does_not_grant_a_bucket_to_its_creator(site: Site, fresh: Site) -> None:
+    created = encode_owner_grant(OWNER.user, granted=False)
+    await site.meta.set_bucket_document("photos", OWNER_GRANT, created, fenced=False, deadline=soon())
+    await site.put("k", b"data")
+    await site.back_up()
+    await site.restore(bucket="photos", to_bucket="copy")
+    await fresh.restore()
+    assert [site.meta.view.documents("copy")[OWNER_GRANT], fresh.meta.view.documents("photos")[OWNER_GRANT]] == [
+        created
+    ] * 2
 
 
 async def test_later_user_with_the_owners_name_gets_no_restored_data(site: Site) -> None:

@@ -214,6 +214,7 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
     assert rights["user/root"] == ("admin of all buckets", "owns charts")
     assert rights["user/alice"] == (
+        "policy _own-buckets",
         "charts: s3:PutObject via bucket policy",
         "assigned to dr.ann",
         "charts/: reader for treatment via grant",
@@ -229,7 +230,7 @@ async def test_list_names_the_buckets_in_which_object_acls_give_access(desk: Des
             await desk.meta.set_bucket_document(bucket, kind, REMOVED, fenced=False, deadline=soon())
     rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
     assert rights["everyone"] == ("not reviewed: object ACLs may make objects public in open",)
-    assert rights["user/alice"][0] == "not reviewed: object ACLs may give other users access in shared"
+    assert rights["user/alice"][1] == "not reviewed: object ACLs may give other users access in shared"
 
 
 async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Desk) -> None:

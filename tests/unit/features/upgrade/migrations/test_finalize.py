@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dwd.base import gates
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
@@ -56,6 +57,15 @@ def started(*migrations: Any, **options: Any) -> World:
     world = World(binary(*migrations), **options)
     world.start()
     return world
+
+
+@pytest.mark.parametrize(("version", "times"), [(gates.OWNER_GRANTS - 1, 1), (gates.OWNER_GRANTS, 0)])
+@virtually
+async def test_rights_of_users_are_planned_and_converted_only_after_release_1_5(version: int, times: int) -> None:
+    world = started(CAPITALS, version=version)
+    world.rights.describe.return_value = ["a user's rights change"]
+    assert (await planned(world)).lines.count("a user's rights change") == times
+    assert ((await ended(world)).state, world.rights.convert.await_count) == (JobState.DONE, times)
 
 
 @virtually

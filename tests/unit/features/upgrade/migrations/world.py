@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
+from unittest.mock import AsyncMock
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, NodeId
@@ -55,6 +56,7 @@ class World:
     """The versions that the groups had when each node cut its logs."""
     converted_at: set[int] = field(default_factory=set)
     """The versions that the groups had when the records were converted."""
+    rights: Any = field(default_factory=lambda: AsyncMock(**{"describe.return_value": []}))
     cluster: JobCluster = field(init=False)
 
     def start(self, *, shards: int = 2) -> JobCluster:
@@ -109,7 +111,8 @@ class World:
             method=Method.SLOTS,
             switcher=_silent,
         )
-        return FinalizeKind(parts, self.engine(node), self.convert_records), _BackKind(self.engine(node))
+        finalize = FinalizeKind(parts, self.engine(node), self.convert_records, self.rights)
+        return finalize, _BackKind(self.engine(node))
 
     async def convert_records(self) -> None:
         self.converted_at = self.versions()
