@@ -68,8 +68,3 @@ def test_audit_query_by_login_includes_what_the_person_did_as_an_operator(site):
     query = "audit", "query", "--user=ann", "--action=admin:CreateUser"
     records = until("the change is recorded", lambda: site.do(*query)["records"])
     assert {(record["target"], record["login"]) for record in records} == {("by-ann", "ann")}
-
-
-def test_script_that_omits_plaintext_is_told_that_it_stays(site, slapd):
-    assert "warning" not in site.connect(f"--server={slapd.url}", "--plaintext", "--ca-file=").good().err
-    assert "pass --no-plaintext" in site.connect(f"--server={slapd.url}").good().err

@@ -65,6 +65,7 @@ GIVEN: dict[str, Any] = {
     "GetObjectReply.chunk": None,
     "ListConflictsReply.next_after": None,
     "ListUsersReply.next_after": None,
+    "ListBucketsReply.next_after": None,
     "RunbookInfo.problems": [],
     "SettingValue.scope": "",
     "SettingsChange.dangers": [],

@@ -151,7 +151,7 @@ async def test_a_region_without_a_vote_is_no_target_of_redirects(three: World) -
     eu = three.sites[0]
 
     def named(name: str, was: Any) -> Any:
-        return with_region(was, replace(was.named(name), s3_url=f"http://{name}"))
+        return with_region(was, replace(was.region_by_name(name), s3_url=f"http://{name}"))
 
     await configure(eu, regions=["eu", "ap"], consistency="strong")
     for name in ("us", "ap"):

@@ -113,7 +113,7 @@ async def test_an_upgrade_alerts_when_it_is_left_halfway_or_unfinalised(alerts: 
         async def enter(phase: Phase, days_ago: int = 0) -> None:
             since = CLOCK.unix_ms() - days_ago * DAY * 1000
             upgrade = Upgrade(
-                number=1, order=UpgradeSpec(target="1.1.0"), source="1.0.0", phase=phase, phase_unix_ms=since
+                number=1, order=UpgradeSpec(target="2.0.0"), source="1.5.0", phase=phase, phase_unix_ms=since
             )
             await Records(UPGRADES, Upgrade, meta=meta, clock=CLOCK).put(zero_padded_name(1), upgrade)
 
