@@ -8,7 +8,7 @@ from typing import Any
 
 VALUES_MAX = 20_000
 KEY_PARTS_MAX = 16
-_KEY_PART = r"""(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+"""
+_KEY_PART = r"""(?:[\w-]++|"(?>[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+"""
 _LONG_KEY = re.compile(rf"(?:^|[\[{{,])[ \t]*+(?:{_KEY_PART}\.[ \t]*+){{{KEY_PARTS_MAX}}}", re.MULTILINE)
 """Matches a key with too many dots. The memory that `tomllib` needs grows with the square of their number."""
 

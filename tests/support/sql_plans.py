@@ -52,7 +52,7 @@ def find_unbounded_loops(connection: apsw.Connection, sql: str, *, first_row_onl
     plan = [row[3] for row in connection.execute(f"EXPLAIN QUERY PLAN {sql}", bindings)]
     roots = dict(connection.execute("SELECT rootpage, tbl_name FROM sqlite_schema"))
     tables = {step.p1: roots[step.p2] for step in program if step.opcode in _OPENS and step.p2 in roots}
-    is_sorted = any("TEMP B-TREE" in line or "BEFORE_MIGRATIONS" in line for line in plan)
+    is_sorted = any("TEMP B-TREE" in line or "AUTOMATIC" in line for line in plan)
     for step in program:
         if step.opcode in {"Count", "Clear"} and (table := (tables if step.opcode == "Count" else roots).get(step.p1)):
             yield Loop(table, frozenset(), Cost.READS)

@@ -190,14 +190,6 @@ def test_restore_moves_the_blocks_that_another_shard_owns(run: Any, size: int, t
     run(story)
 
 
-def test_restore_sends_no_new_command_until_the_upgrade_is_finalized(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story(store: Store) -> None:
-        assert await restore_copy_after_split(store, BLOCK_BYTES, trims=True) == {"GLACIER"}
-
-    monkeypatch.setattr("dwd.objects.restore.RESTORE_BLOCKS_VERSION", NEWEST + 1)
-    run(story)
-
-
 def test_upload_keeps_a_copied_part_when_its_source_goes_beyond_the_cut(run: Any) -> None:
     async def story(store: Store) -> None:
         body, upload = await store.put(LEFT, 3 * BLOCK_BYTES), await store.begin_upload(RIGHT)

@@ -266,7 +266,7 @@ async def test_a_shard_is_left_alone_when_nothing_in_it_has_changed(client: Clie
     assert client.sent == []
     client.clock.advance(QUIET_SWEEP_SECONDS)
     await worker.work()
-    assert client.sent == ["ExpireAbandoned", "TrimTombstones"]
+    assert client.sent == ["ExpireAbandoned", "TrimTombstones", "GetTrashTotals"]
 
 
 async def test_a_shard_is_swept_soon_when_it_has_changed(client: Client) -> None:
@@ -278,7 +278,7 @@ async def test_a_shard_is_swept_soon_when_it_has_changed(client: Client) -> None
     assert client.sent == ["GetCounts"]
     client.clock.advance(SWEEP_SECONDS)
     await worker.work()
-    assert client.sent[1:] == ["ExpireAbandoned", "TrimTombstones"]
+    assert client.sent[1:] == ["ExpireAbandoned", "TrimTombstones", "GetTrashTotals"]
 
 
 async def test_large_object_is_drained_in_steps_when_it_was_deleted(client: Client) -> None:

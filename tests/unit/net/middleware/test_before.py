@@ -12,7 +12,7 @@ import pytest
 
 from dwd.api.admin.rpc.lifecycle import set_quota
 from dwd.base.versions import Lock, LockMode, Versioning
-from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
+from dwd.meta.core.control.commands import NO_QUOTA, Holder
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.current import bind_request
@@ -55,7 +55,7 @@ async def test_concurrent_changes_of_a_document_form_a_chain(node: ObjectNode) -
 
 async def test_concurrent_changes_of_a_quota_form_a_chain(node: ObjectNode) -> None:
     context: Any = SimpleNamespace(meta=node.meta, clock=CLOCK, deadline=soon)
-    ends = await chain(*(set_quota(context, Holder.BUCKET, "bkt", Quota(objects=n)) for n in (1, 2, 3)))
+    ends = await chain(*(set_quota(context, Holder.BUCKET, "bkt", {"objects": n}) for n in (1, 2, 3)))
     assert ends == (f"quota={NO_QUOTA}", f"quota={node.meta.view.quota(Holder.BUCKET, 'bkt')}")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.rpc.lifecycle import read_quota, set_quota
-from dwd.meta.core.control.commands import Holder, Quota
+from dwd.meta.core.control.commands import Holder
 from dwd.objects import quotas
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import USER, federation
@@ -31,7 +31,7 @@ async def test_each_object_of_a_user_counts_once_wherever_it_lies(
         admins: list[Any] = [
             SimpleNamespace(meta=one.meta, regions=one.parts, clock=CLOCK, deadline=soon) for one in world.sites
         ]
-        await set_quota(admins[0], Holder.USER, USER.user, Quota(bytes=100), all_regions=True)
+        await set_quota(admins[0], Holder.USER, USER.user, {"bytes": 100}, all_regions=True)
         for target, size in (("/both", 0), ("/both/old", 10), ("/bkt/k", 5)):
             await eu.call("PUT", target, bytes(size))
         assert await used() == [(15, 2)] * 2

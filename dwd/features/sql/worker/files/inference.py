@@ -21,7 +21,7 @@ VERSIONS_MAX = 1_000
 """A column with more distinct values than this holds no versions."""
 _ADDRESSES = re.compile(rb"(?:[12]\d\d(?:\.[12]\d\d){3}\n)+")
 _NO_NUMBER, _ONES = re.compile(r"[^-.0-9|]"), str.maketrans("23456789", "11111111")
-_VERSIONS = re.compile(r"(?: *(?:\d++(?:\.(?:0|[1-9]\d*+))?)? *\n)*+")
+_VERSIONS = re.compile(r"(?> *(?:\d++(?:\.(?:0|[1-9]\d*+))?)? *\n)*+")
 _NO_SUCH_DAY = re.compile(rb"-(?<=\d{4}-)(?:02-3|(?:0[469]|11)-31|(?<![02468][048]-)(?<![13579][26]-)02-29)")
 
 

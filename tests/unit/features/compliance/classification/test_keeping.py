@@ -119,7 +119,7 @@ async def test_bucket_takes_over_holds_and_retentions_when_it_gains_their_class(
     await retain(node, "phi")
     await node.service.create_bucket(OWNER, "later", deadline=soon())
     await Classifier(node.context, preview=True).set_label("later", Selector(), DataClass.PHI, lower=False)
-    assert not node.meta.view.documents("later")
+    assert node.meta.view.documents("later").keys() == {"owner-grant"}
     (change,) = await Classifier(node.context).set_label("later", Selector(), DataClass.PHI, lower=False)
     assert change.gains_lock
     assert node.meta.view.classification("later") == node.meta.view.classification("bkt")
