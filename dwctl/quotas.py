@@ -12,6 +12,7 @@ from dwctl.session import Client, as_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
+from dwd.base.version import VERSION
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import lifecycle_pb2
@@ -47,6 +48,10 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         has_limit = bool(size) or objects is not None
         if none and has_limit:
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
+        question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
+        if has_limit and client.version != VERSION:  # a node of release 1.5 removes the limit that is omitted
+            stored = client.ask(client.lifecycle.ShowQuota, question)
+            size, objects = size or str(stored.bytes), stored.objects if objects is None else objects
         if none or has_limit:
             request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
@@ -57,7 +62,6 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
             )
             info = client.change(client.lifecycle.SetQuota, request)
         else:
-            question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
             info = client.ask(client.lifecycle.ShowQuota, question)
         scope = "across all regions" if all_regions else "in this cluster"
         sink.print_result(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")

@@ -130,6 +130,11 @@ class Replication:
         narrow = [not rule.enabled or rule.prefix or rule.tags for rule in self.rules if rule.region == region.name]
         return bool(narrow) and all(narrow)
 
+    def sends_key(self, region: Region, key: str) -> bool:
+        """Returns whether the region's filters select every version of the key, whatever its tags."""
+        own = (rule for rule in self.rules if rule.region == region.name and rule.enabled)
+        return not self.is_filtered(region) or any(key.startswith(rule.prefix) and not rule.tags for rule in own)
+
     def encode_filters(self, region: Region) -> str:
         """Encodes the filters that select the region's objects as JSON: [[prefix, [[tag, value], ...]], ...].
 

@@ -7,9 +7,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.crdt.clock import dot_at, region_of
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, SafetyRefused, Unavailable
-from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import RECENT_MS, REPLICATION, Replication, Rule, decode_replication, encode_replication
 from dwd.base.versions import NULL_VERSION
@@ -69,6 +70,7 @@ async def set_destinations(
         if name != federation.own.name
     )
     names = validate_data_regions(federation, (federation.own.name, *(rule.region for rule in rules)))
+    keep_copies = keep_copies and context.meta.version(CONTROL_GROUP) >= gates.KEPT_COPIES
     kept = {*before.kept, *(region.name for region in before.peers(federation) if keep_copies)} - set(names)
     after = replace(before, regions=names, rules=rules, kept=tuple(sorted(kept)))
     after = after.plan_seeding(before, federation, context.clock.unix_ms())

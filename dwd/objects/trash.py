@@ -5,10 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, NotFound, VersionRefused
 from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS
 from dwd.base.formats.classification import CLASSIFICATION
-from dwd.base.ids import stamp_from_unix_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.replication import SEEDED
 from dwd.base.settings.frameworks import parse_framework_key
@@ -30,6 +31,7 @@ from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.view import ControlView
 from dwd.net.keys.data_keys import BUCKET_PURPOSE
 from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.owner_grant import is_created_only
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.at_rest import stale_keyring_error
@@ -212,6 +214,8 @@ async def _create_again(
         name=deleted.name,
         owner=deleted.owner,
         created=deleted.created,
+        without_grant=is_created_only(deleted.owner, saved.documents)
+        and context.meta.version(CONTROL_GROUP) >= gates.OWNER_GRANTS,
         profile=saved.policy.profile,
         tier=saved.policy.tier,
         criticality=saved.policy.criticality,

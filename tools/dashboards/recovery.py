@@ -34,6 +34,13 @@ GEO = Board(
                 limits=ANY_IS_WORRYING,
                 empty="none",
             ),
+            number(
+                "Lost conditional writes",
+                "Conflicts in which a conditional write lost. They stay open until you resolve them.",
+                line("conflicts.conditional", of_leader=True),
+                limits=ANY_IS_BAD,
+                empty="none",
+            ),
             panel(
                 "Lag in time",
                 "How much recent data would be lost if this region failed.",

@@ -84,6 +84,8 @@ async def require_owner_can_read(context: AdminContext, owner: str, bucket: str,
     if is_owner_granted(owner, view.documents(bucket)):
         return
     rights = await PolicyReader(view).build_user_rights(view.iam_attributes(Entity.USER, owner))
+    if rights is None or rights.has_own_buckets:  # a trial lacks the link's TLS and address, which policies may test
+        return
     caller = Caller(user=owner, access_key="", admin=False, rights=rights)
     try:
         await context.objects.head(caller, bucket, key, version=version, deadline=context.deadline())

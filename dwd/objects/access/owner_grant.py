@@ -18,6 +18,11 @@ def is_owner_granted(owner: str, documents: Mapping[str, bytes]) -> bool:
     return not default if documents.get(OWNER_GRANT) == encode_owner_grant(owner, granted=not default) else default
 
 
+def is_created_only(owner: str, documents: Mapping[str, bytes]) -> bool:
+    """Returns whether a document says that the owner has only created the bucket, and so has no rights from that."""
+    return documents.get(OWNER_GRANT) == encode_owner_grant(owner, granted=False)
+
+
 def build_grant_document(owner: str, *, granted: bool) -> bytes:
     """Returns the document to store for the owner. It is empty if a bucket without one has that meaning."""
     return b"" if granted == is_owner_granted(owner, {}) else encode_owner_grant(owner, granted=granted)

@@ -26,6 +26,7 @@ from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.commands import RESERVATION_LOST
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import Reservation, SharedEntry
+from dwd.objects.consistency import wrong_region_error
 from dwd.objects.context import Context
 from dwd.objects.region_gate import HOLD_SECONDS_MAX
 from dwd.regions.conditional.core.key_states import find_missing
@@ -48,6 +49,7 @@ AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.02, 0.5
 NO_RESERVATION = Reservation(dot=NO_DOT, base=NO_DOT)
 """Permits no write. The shard then answers with the condition's error, or with the receipt of a retried request."""
 _NEVER_REVOKED = Stamp(DISPLACED)
+_ELSEWHERE = "geo.bucket_elsewhere"
 _FINAL = frozenset({"federation.unreachable", "geo.halted", "geo.refused"})
 """The errors that waiting for a few seconds is unlikely to end."""
 
@@ -114,6 +116,8 @@ class _Request:
             except DwError as error:
                 if self._is_beaten:
                     raise Conflict("objects.precondition_failed", "another region has written the key") from error
+                if error.code == _ELSEWHERE:
+                    raise
                 why = error.message.partition(" (")[0]  # clients must not see the addresses that follow
                 if error.code in _FINAL:
                     raise self._make_undecided_error(why) from error
@@ -181,6 +185,9 @@ class _Request:
         newest = max(missing, key=lambda entry: entry.register.dot)
         is_current = newest.register.client_dot > state.newest and bool(newest.etag)
         self._is_beaten = is_current and not self._condition.holds_for(newest.etag)
+        settings = self._meta.view.replication(self._row.name)
+        if any(entry.etag for entry in missing) and not settings.sends_key(federation.own, self._key):
+            raise wrong_region_error(federation, settings, self._row.name)
         deadline = self._limit(WINNER_SECONDS) if self._is_beaten else self._until
         identity = self._build_query().identity
 

@@ -193,6 +193,10 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
         assert plain()
         assert not plain(Operation.COPY_OBJECT)
         assert not plain(headers={"x-dwd-consistency": "quorum"})
+        assert plain(Operation.PUT_OBJECT)
+        assert plain(headers={"if-none-match": '"etag"'})
+        assert not plain(Operation.PUT_OBJECT, {"if-none-match": "*"})
+        assert not plain(Operation.DELETE_OBJECTS)
         usual = view.replication(name)
         for question, answer in (
             ("replication", replace(usual, consistency=Consistency.QUORUM)),

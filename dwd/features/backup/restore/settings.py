@@ -16,10 +16,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS, encode_owners, list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.replication import REPLICATION, SEEDED
 from dwd.base.settings.keys import Level, Scope
@@ -59,6 +60,7 @@ from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.vault import is_in_vault
 from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.owner_grant import is_created_only
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -237,6 +239,7 @@ class Settings:
             yield CreateBucket(
                 name=name,
                 owner=row.owner if row else saved.owner,
+                without_grant=row is None and self._is_created_only(saved),
                 profile=policy.profile,
                 at_rest=saved.at_rest,
                 sealed_key=self._source.keys.new_bucket_key(name),
@@ -373,6 +376,10 @@ class Settings:
         elif new and (held := [kind for kind in ACTING if kind in documents]):
             self.notes.append(f"the {', '.join(held)} configuration of bucket {name} is restored only with --connect")
 
+    def _is_created_only(self, saved: SavedBucket) -> bool:
+        has_grants = self._dr.meta.version(CONTROL_GROUP) >= gates.OWNER_GRANTS
+        return has_grants and is_created_only(saved.owner, dict(saved.documents))
+
     def _fit_profile(self, policy: Policy, what: str) -> str:
         """Returns the policy's redundancy profile, or the `auto` profile if this cluster has too few devices."""
         if policy.profile not in {"", AUTO} and not self._can_store(policy):
@@ -478,8 +485,8 @@ class Settings:
             return False
         own = self._view.iam_attributes(Entity.USER, user.name)
         saved = dict(user.iam)
-        if own.get(GENERATION) == FIRST_GENERATION:  # the backup's release may not have given it one
-            saved.setdefault(GENERATION, FIRST_GENERATION)
+        # Release 1.5 gave a user no generation, and neither does a restore that only creates a bucket's owner.
+        own, saved = ({GENERATION: FIRST_GENERATION, **attributes} for attributes in (own, saved))
         attributes_differ = own != saved and not self._is_first_admin(row)
         return attributes_differ or (row.admin, row.standing) != (user.admin, user.standing)
 

@@ -46,6 +46,7 @@ FREQUENT = frozenset(
 )
 _CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
 """The operations whose caller or object keys are known only after the request body has been read."""
+_CONDITIONAL = frozenset({Operation.PUT_OBJECT, Operation.DELETE_OBJECT, Operation.COMPLETE_UPLOAD})
 _READ_EFFECTS = frozenset({Effect.READ, Effect.LIST})
 
 
@@ -72,7 +73,8 @@ class Triage:
             federation = self._view.federation()
             if federation is not None and find_upload_region(head.query.get("uploadId", ""), federation):
                 return False
-            return federation is None or (HEADER not in head.headers and self._needs_no_other_region(federation, row))
+            may_ask_others = HEADER in head.headers or _may_be_conditional_write(head, operation)
+            return federation is None or (not may_ask_others and self._needs_no_other_region(federation, row))
         except DwError:
             return False
 
@@ -118,3 +120,9 @@ def is_guarded(view: ControlView, bucket: str) -> bool:
 
 _EXTENSIONS = (one for feature in FEATURES for one in feature.extensions)
 _GUARDS = [lazy.load_now(one.reference) for one in _EXTENSIONS if one.point is GUARDED_BUCKETS]
+
+
+def _may_be_conditional_write(head: RequestHead, operation: Operation) -> bool:
+    """Returns whether another region may have to decide the write. DeleteObjects has its conditions in the body."""
+    has_condition = "if-match" in head.headers or "if-none-match" in head.headers
+    return operation is Operation.DELETE_OBJECTS or (has_condition and operation in _CONDITIONAL)

@@ -17,7 +17,7 @@ from dwd.base.failovers import Failover, FailoverKind, Outcome
 from dwd.base.ids import RegionId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.regions import FederationConfig, Region, RegionState
-from dwd.base.replication import Replication, Strategy
+from dwd.base.replication import Replication, Rule, Strategy
 from dwd.base.versions import Versioning
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.shard.commands import PutObject
@@ -324,3 +324,16 @@ def test_the_role_leaves_a_region_only_when_it_fails_over(
     config = FederationConfig(identity="f", revision=1, regions=tuple(regions), failovers=tuple(failovers))
     found = find_decider(config, settings)
     assert (found and found.name) == decider
+
+
+async def test_conditional_write_copies_no_object_that_the_regions_filter_excludes(world: World) -> None:
+    eu, us = world.sites[:2]
+    await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="public/"),), deadline=soon())
+    await world.converge()
+    await eu.put("secret/x", b"only in eu")
+    etag = (await eu.objects.open(USER, BUCKET, "secret/x", deadline=soon())).info.etag
+    assert await outcome(us.put("secret/x", b"new", precondition=ABSENT)) == "objects.precondition_failed"
+    assert (
+        await outcome(us.put("secret/x", b"new", precondition=Precondition(if_match=(etag,)))) == "geo.bucket_elsewhere"
+    )
+    assert AskToCarry not in list_requests(world)
