@@ -16,7 +16,7 @@ ALLOWED = {
         dwd/features/vulnerabilities/inputs.py:_query_offline_database
     """,
     "files of the kernel, of Kubernetes or of the package": """
-        dwctl/commands/features/audit/exports.py dwctl/manual.py dwd/api/admin/rpc/status.py 
+        dwctl/commands/features/audit/exports.py dwctl/manual.py dwd/api/admin/rpc/status.py
         dwd/base/requirements.py dwd/features/diagnosis/system.py dwd/features/drills/scratch/
         dwd/features/upgrade/kubernetes/api.py dwd/node/processes/build.py dwd/runtime/
     """,

@@ -755,7 +755,7 @@ groups:
     labels:
       severity: critical
     annotations:
-      summary: A conditional write was acknowledged, and then lost a conflict
+      summary: An acknowledged conditional write lost a conflict
       description: Another region wrote the key at the same time, without a condition or across an unplanned failover. A table may lack a commit, or two clients may have held one lock. The hidden version is kept.
       command: dwctl geo conflict list
       runbook: docs/how-to/failover.md#fail-over-a-region

@@ -79,7 +79,9 @@ def _find_lost_store(volumes: Sequence[Path]) -> Path:
     try:
         places = read_copied_files([volume / DEVICE for volume in volumes], None, OsFiles()).places
     except (NotFound, InvalidArgument) as error:
-        hint = "mount and list all directories; if the first one is lost, see `dwctl help recover-from-a-dead-metadata-disk`"
+        hint = (
+            "mount and list all directories; if the first is lost, see `dwctl help recover-from-a-dead-metadata-disk`"
+        )
         raise SafetyRefused("server.no_metadata", f"{message}, and {error.message}", hint=hint) from error
     if places is None:
         raise SafetyRefused("server.no_metadata", message, hint="start it with the command that created it")

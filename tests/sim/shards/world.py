@@ -180,14 +180,20 @@ class ShardWorld(World):
     async def _look_at_the_rows(self) -> None:
         """The shards end their trims, and count what a listing shows."""
 
-        async def look(client: MetaClient) -> None:
+        async def count(client: MetaClient) -> int:
             deadline, counted = self.loop.time() + PATIENCE_SECONDS, 0
             for shard in self.shards():
                 while (await client.read_group(shard, GetShardStanding(), deadline=deadline)).trimming:
                     assert self.loop.time() < deadline, f"shard {shard} does not end its trim"
                     await asyncio.sleep(LOOK_SECONDS)
                 counted += (await client.read_group(shard, GetCounts(), deadline=deadline)).objects
-            if counted != (listed := len(await self.ledger.listing(client))):
+            return counted
+
+        async def look(client: MetaClient) -> None:
+            counted, listed = await count(client), len(await self.ledger.listing(client))
+            while (again := await count(client)) != counted:  # the last write of a client was still under way
+                counted, listed = again, len(await self.ledger.listing(client))
+            if counted != listed:
                 self.watch.report("listings", f"the shards count {counted} objects, and list {listed}")
 
         await self.nodes[0].run(look)
