@@ -89,7 +89,7 @@ async def test_an_operator_chooses_whose_owner_and_settings_stay(
         await do(site, document("notification", b"hook"))
     await clash_is_known(world)
     (other,) = (await merge(world.sites[keeper], dry_run=True)).merged
-    assert (other.made_in, list(other.differences)) == (("us", "eu")[keeper], ["cors", "owner"])
+    assert (other.made_in, list(other.differences)) == (("us", "eu")[keeper], ["cors", "owner", "owner-grant"])
     assert await world.sites[0].get("us") is None
     await merge(world.sites[keeper])
     await world.converge()
