@@ -12,7 +12,6 @@ from dwctl.session import Client, as_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
-from dwd.base.version import VERSION
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import lifecycle_pb2
@@ -49,7 +48,7 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         if none and has_limit:
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
         question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
-        if has_limit and client.version != VERSION:  # a node of release 1.5 removes the limit that is omitted
+        if has_limit and client.version.startswith("1."):  # a node of release 1.5 removes the limit that is omitted
             stored = client.ask(client.lifecycle.ShowQuota, question)
             size, objects = size or str(stored.bytes), stored.objects if objects is None else objects
         if none or has_limit:

@@ -3,7 +3,16 @@
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, bucket_configuration_pb2, drills_pb2, jobs_pb2, keys_pb2, ldap_pb2
+from dwd.pb.admin.v1 import (
+    admin_pb2,
+    alerts_pb2,
+    bucket_configuration_pb2,
+    drills_pb2,
+    jobs_pb2,
+    keys_pb2,
+    ldap_pb2,
+    lifecycle_pb2,
+)
 
 
 @pytest.mark.parametrize(
@@ -90,3 +99,10 @@ def test_sync_interval_changes_only_if_it_is_given(dwctl, node, option, seconds)
     )
     assert dwctl("ldap", "set", option).code == 0
     assert node.asked[-1][1].settings.sync_seconds == seconds
+
+
+def test_node_of_release_1_5_is_sent_the_limit_that_was_omitted(dwctl, node):
+    node.version = "1.5.0"
+    node.answers |= dict.fromkeys(("ShowQuota", "SetQuota"), lifecycle_pb2.QuotaInfo(bytes=7, objects=9))
+    assert dwctl("user", "quota", "ann", "--bytes=1KiB").code == 0
+    assert (node.asked[-1][1].bytes, node.asked[-1][1].objects) == (1024, 9)
