@@ -1170,26 +1170,6 @@ groups:
       runbook: docs/how-to/ldap.md#sign-in
 - name: 'dwd: destructive operations'
   rules:
-  - alert: BucketEmptied
-    expr: max by (cluster, bucket, since) (dwd_trash_emptied) > 0
-    keep_firing_for: 30s
-    labels:
-      severity: warning
-    annotations:
-      summary: Most of bucket {{ $labels.bucket }} was deleted after {{ $labels.since }}
-      description: A bucket lost more than half of at least 20 objects. The alert lasts a day, or until the objects are back. It does not fire for a bucket that was already emptied twice in the last ten weeks. The objects can be restored only while the trash, old versions or a backup have them.
-      command: dwctl undo {{ $labels.bucket }} --since {{ $labels.since }}
-      runbook: docs/how-to/undo.md
-  - alert: TrashShrinking
-    expr: max by (cluster, node) (dwd_trash_reach_lost) > 0.5
-    keep_firing_for: 10m
-    labels:
-      severity: warning
-    annotations:
-      summary: The trash is dropping recent deletions to free space on {{ $labels.node }}
-      description: A disk is short of space, and the trash reaches back far less than it did in the last two days. Writes continue, but older deletions can no longer be undone from the trash.
-      command: dwctl cluster status
-      runbook: docs/how-to/disks.md#space-and-the-trash
   - alert: ProtectionRemoved
     expr: max by (cluster, request, origin, who, what) (dwd_approvals_done) > 0
     keep_firing_for: 30s
@@ -1210,3 +1190,23 @@ groups:
       description: A destructive operation waits for a second operator, or for `approvals.delay` to pass. Unless someone cancels the request, its requester can carry it out after the delay.
       command: dwctl approval show {{ $labels.request }}
       runbook: docs/how-to/approvals.md#respond-to-an-alert
+  - alert: BucketEmptied
+    expr: max by (cluster, bucket, since) (dwd_trash_emptied) > 0
+    keep_firing_for: 30s
+    labels:
+      severity: warning
+    annotations:
+      summary: Most of bucket {{ $labels.bucket }} was deleted after {{ $labels.since }}
+      description: A bucket lost more than half of at least 20 objects. The alert lasts a day, or until the objects are back. It does not fire for a bucket that was already emptied twice in the last ten weeks. The objects can be restored only while the trash, old versions or a backup have them.
+      command: dwctl undo {{ $labels.bucket }} --since {{ $labels.since }}
+      runbook: docs/how-to/undo.md
+  - alert: TrashShrinking
+    expr: max by (cluster, node) (dwd_trash_reach_lost) > 0.5
+    keep_firing_for: 10m
+    labels:
+      severity: warning
+    annotations:
+      summary: The trash is dropping recent deletions to free space on {{ $labels.node }}
+      description: A disk is short of space, and the trash reaches back far less than it did in the last two days. Writes continue, but older deletions can no longer be undone from the trash.
+      command: dwctl cluster status
+      runbook: docs/how-to/disks.md#space-and-the-trash

@@ -10,7 +10,7 @@ from functools import partial
 from dwd.api.admin.tokens import role_of_bearer
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
-from dwd.features.trash_space.disks import LocalDisks
+from dwd.features.trash.disks import LocalDisks
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background

@@ -17,7 +17,6 @@ from dwd.features.runbooks.feature import FEATURE as RUNBOOKS
 from dwd.features.slo.feature import FEATURE as SLO
 from dwd.features.sql.feature import FEATURE as SQL
 from dwd.features.trash.feature import FEATURE as TRASH
-from dwd.features.trash_space.feature import FEATURE as TRASH_SPACE
 from dwd.features.undo.feature import FEATURE as UNDO
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
 from dwd.features.vulnerabilities.feature import FEATURE as VULNERABILITIES
@@ -43,7 +42,6 @@ FEATURES = (
     APPLY,
     READINESS,
     APPROVALS,
-    TRASH_SPACE,
 )
 
 register(BUILT_IN, *FEATURES)

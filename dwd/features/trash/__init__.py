@@ -1,1 +1,1 @@
-"""Lists, restores and purges the trash for operators."""
+"""Lists, restores and purges the trash, makes it give way to writes, and warns of emptied buckets."""

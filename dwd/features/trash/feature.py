@@ -1,11 +1,17 @@
-"""Declares the admin service and the jobs of the trash."""
+"""Declares the admin service, the jobs, the workers and the alerts of the trash."""
 
+from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.points import CLUSTER_STATUS
 from dwd.api.plugins.access import ADMINS, LIST_OBJECTS, READ, RUNNING
-from dwd.api.plugins.feature import Feature, JobSpec, Service
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
+from dwd.runtime.pacing import PACE_FULL
 
 FEATURE = Feature(
     name="trash",
+    needs=("alerting",),
     services=(
         Service(
             name="Trash",
@@ -18,7 +24,18 @@ FEATURE = Feature(
         JobSpec("trash.purge", ADMINS, "dwd.features.trash.purge_job:job_kinds", costly_plan=True),
         JobSpec("trash.restore", RUNNING, "dwd.features.trash.restore_job:job_kinds", costly_plan=True),
     ),
-    admin_only=("trash.period",),
+    workers=(
+        WorkerSpec("trash.space", "dwd.features.trash.space_worker:build_workers", pace=PACE_FULL),
+        WorkerSpec("trash.emptied", "dwd.features.trash.emptied_worker:build_workers"),
+    ),
+    admin_only=("trash.period", "trash.emptied"),
     audited_arguments="bucket_id entry exact replace since",
-    extensions=(CONSOLE_PAGES.add("dwd.features.trash.pages:PAGES"),),
+    extensions=(
+        CONSOLE_PAGES.add("dwd.features.trash.pages:PAGES"),
+        KINDS.add("dwd.features.trash.kinds:KINDS"),
+        ALERT_RULES.add("dwd.features.trash.alerts:SECTIONS"),
+        CLUSTER_STATUS.add("dwd.features.trash.status:add_trash"),
+        DOCTOR_CHECKS.add("dwd.features.trash.doctor:CHECKS"),
+        MACHINE_FACTS.add("dwd.features.trash.doctor:count_trash_as_free"),
+    ),
 )

@@ -4,8 +4,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from dwd.features.trash_space import eviction, space_worker
-from dwd.features.trash_space.core.headroom import DiskSpace
+from dwd.features.trash import eviction, space_worker
+from dwd.features.trash.core.headroom import DiskSpace
 
 
 @pytest.mark.parametrize(("free", "gives_way"), [(-10, True), (-1_000, False)])

@@ -20,10 +20,10 @@ from dwd.base.instants import parse_time
 from dwd.base.units import DAY_MS, GIB, KIB
 from dwd.base.versions import Versioning
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
-from dwd.features.trash_space import doctor, emptied_worker, eviction, space_worker
-from dwd.features.trash_space.api import add_trash
-from dwd.features.trash_space.core.emptying import Emptying, ObjectCount, add_occasion
-from dwd.features.trash_space.disks import LocalDisks
+from dwd.features.trash import doctor, emptied_worker, eviction, space_worker
+from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
+from dwd.features.trash.disks import LocalDisks
+from dwd.features.trash.status import add_trash
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.shard.trash.commands import ListTrash
 from dwd.meta.disk import reclaiming

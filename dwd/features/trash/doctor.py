@@ -10,7 +10,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check
 from dwd.features.diagnosis.core.facts import Facts
 from dwd.features.diagnosis.core.machine import Disk, Machine
-from dwd.features.trash_space.disks import LocalDisks
+from dwd.features.trash.disks import LocalDisks
 from dwd.meta.trash.settings import OFF, TRASH_PERIOD
 
 SOURCE = "trash_off"

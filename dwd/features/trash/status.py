@@ -5,7 +5,7 @@ from __future__ import annotations
 from dwd.base import gates
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.context import FeatureContext
-from dwd.features.trash_space.survey import compute_reach_seconds, get_survey
+from dwd.features.trash.survey import compute_reach_seconds, get_survey
 from dwd.meta.trash.settings import trash_seconds
 from dwd.pb.admin.v1 import admin_pb2 as pb
 

@@ -18,11 +18,11 @@ from dwd.base.units import GIB, MIB
 from dwd.blocks.devices.volume_workers import CompactionWorker
 from dwd.blocks.healing.gc import GcWorker
 from dwd.features.context import FeatureContext
-from dwd.features.trash_space import signals
-from dwd.features.trash_space.core.headroom import DEVICE_SHARE, METADATA_SHARE, DiskSpace, Headroom, RecentPeak
-from dwd.features.trash_space.disks import LocalDisks
-from dwd.features.trash_space.eviction import Evictor
-from dwd.features.trash_space.survey import compute_reach_seconds, get_survey
+from dwd.features.trash import signals
+from dwd.features.trash.core.headroom import DEVICE_SHARE, METADATA_SHARE, DiskSpace, Headroom, RecentPeak
+from dwd.features.trash.disks import LocalDisks
+from dwd.features.trash.eviction import Evictor
+from dwd.features.trash.survey import compute_reach_seconds, get_survey
 from dwd.meta.disk.reclaiming import KIND, Reclaimable
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.records import Records

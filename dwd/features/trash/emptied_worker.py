@@ -15,7 +15,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.context import FeatureContext
-from dwd.features.trash_space.core.emptying import (
+from dwd.features.trash.core.emptying import (
     ALERT_MS,
     OBJECTS_MIN,
     PAUSE_MS,
@@ -24,8 +24,8 @@ from dwd.features.trash_space.core.emptying import (
     ObjectCount,
     add_occasion,
 )
-from dwd.features.trash_space.signals import EMPTIED
-from dwd.features.trash_space.survey import get_survey
+from dwd.features.trash.signals import EMPTIED
+from dwd.features.trash.survey import get_survey
 from dwd.meta.core.shard.queries import ListObjects, ListVersions
 from dwd.meta.core.shard.trash.commands import Cause, ListTrash
 from dwd.meta.records import Records

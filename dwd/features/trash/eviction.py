@@ -14,9 +14,9 @@ from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.features.context import FeatureContext
-from dwd.features.trash_space.core.headroom import RecentPeak
-from dwd.features.trash_space.signals import EVICTED
-from dwd.features.trash_space.survey import get_survey
+from dwd.features.trash.core.headroom import RecentPeak
+from dwd.features.trash.signals import EVICTED
+from dwd.features.trash.survey import get_survey
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, DropTrash, TrashTotal
 from dwd.meta.trash.settings import trash_seconds
