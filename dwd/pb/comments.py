@@ -651,6 +651,7 @@ COMMENTS = {
     'dwd.admin.v1.ExplainProfileRequest.what': 'The name of a bucket or a profile. Empty means auto.',
     'dwd.admin.v1.ExplainReply.events': 'The most recent events about the resource, oldest first.',
     'dwd.admin.v1.ExplainReply.reasons': 'What the resource is waiting for. Empty if it is not waiting.',
+    'dwd.admin.v1.ExplainReply.silent_nodes': 'Nodes that did not respond, and whose refusals are missing.',
     'dwd.admin.v1.ExplainReply.standing': 'A one-sentence status of the resource.',
     'dwd.admin.v1.ExplainReply.what': 'The type of the resource: "job", "node", "device", "group", "shard", "bucket", "object", "block" or "cluster".',
     'dwd.admin.v1.ExplainRequest.id': 'The ID of a node, device, group, job, bucket or block, or BUCKET/KEY, or "cluster". The ID can be prefixed with its type, such as shard/3.',

@@ -9,6 +9,7 @@ import typer
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.objects.oidc import read_public_keys
 from dwctl.files import convert_file_errors
+from dwctl.gaps import incomplete_error
 from dwctl.jobs import WaitFirstJobFlags, run_job
 from dwctl.kept_options import drop_default
 from dwctl.output import Output, confirm
@@ -155,7 +156,8 @@ def _set_named_key_enabled(client: Client, sink: Output, name: str, *, enabled: 
     sink.print_result(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
     if key.warning:
         sink.note(key.warning)
-    _print_region_warnings(sink, key.region_warning)
+    if key.region_warning:
+        raise incomplete_error("; ".join(key.region_warning.splitlines()), "repeat the command to check again")
 
 
 def _print_region_warnings(sink: Output, warnings: str) -> None:

@@ -50,15 +50,23 @@ class Maintenance:
         """The expired maintenance notices whose end is already in the event history."""
 
     async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
-        """Starts maintenance on the nodes, replacing any existing notice. Raises InvalidArgument."""
+        """Starts or extends maintenance on the nodes. An extension without a reason keeps the earlier one.
+
+        Raises InvalidArgument.
+        """
         if not 0 < seconds <= SECONDS_MAX:
             raise InvalidArgument(
                 "node.maintenance_time",
                 "maintenance must last between 1 second and 7 days",
                 hint="for a longer outage, run `dwctl node drain NODE`",
             )
-        notice = Notice(seconds=seconds, by=by, reason=check_reason(reason), asked_ms=self._now_ms())
+        given, now_ms = check_reason(reason), self._now_ms()
+        topology = await self._meta.read(GetTopology(), deadline=self._make_deadline())
+        present = list_absences(topology, AbsenceKind.MAINTENANCE)
         for row in nodes:
+            earlier = present.get(row.node)
+            kept = earlier.notice.reason if earlier and (earlier.until_ms or 0) > now_ms else ""
+            notice = Notice(seconds=seconds, by=by, reason=given or kept, asked_ms=now_ms)
             await self._meta.control(
                 absence_command(AbsenceKind.MAINTENANCE, row.node, notice), deadline=self._make_deadline()
             )

@@ -33,6 +33,7 @@ from dwd.pb.admin.v1 import (
     heal_pb2,
     incidents_pb2,
     jobs_pb2,
+    keys_pb2,
     layout_pb2,
     lifecycle_pb2,
     metrics_pb2,
@@ -88,6 +89,7 @@ class Node:
     profiles_pb = profiles_pb2
     backups_pb = backups_pb2
     jobs_pb = jobs_pb2
+    keys_pb = keys_pb2
     devices_pb = devices_pb2
     diagnosis_pb = diagnosis_pb2
     geo_pb = geo_pb2
@@ -137,6 +139,10 @@ class Node:
 
     @property
     def compliance(self) -> Node:
+        return self
+
+    @property
+    def keys(self) -> Node:
         return self
 
     @property

@@ -8,11 +8,14 @@ from dwd.pb.admin.v1 import (
     alerts_pb2,
     audit_pb2,
     browsing_pb2,
+    classes_pb2,
+    compliance_pb2,
     diagnosis_pb2,
     events_pb2,
     geo_pb2,
     heal_pb2,
     jobs_pb2,
+    keys_pb2,
     lifecycle_pb2,
     regions_pb2,
     remotes_pb2,
@@ -53,6 +56,15 @@ KEYS = [{"key": "a"}]
         ("worker list", "ListWorkers", admin_pb2.ListWorkersReply, {"unreachable": ["n2"]}, 5),
         ("worker list --node n1", "ListWorkers", admin_pb2.ListWorkersReply, {"unreachable": ["n2"]}, 0),
         ("worker gateways", "ListWorkers", admin_pb2.ListWorkersReply, {"unreachable": ["n2"]}, 5),
+        ("why refusals", "Explain", jobs_pb2.ExplainReply, {"silent_nodes": ["n2"]}, 5),
+        ("keyring disable k --yes", "SetNamedKey", keys_pb2.NamedKey, {"region_warning": "us has not confirmed"}, 5),
+        (
+            "compliance test",
+            "RunSelfTests",
+            compliance_pb2.ComplianceStatus,
+            {"checks": [{"state": "not assessed"}]},
+            5,
+        ),
         ("user quota ann --all-regions", "ShowQuota", lifecycle_pb2.QuotaInfo, {"uncounted_buckets": 1}, 5),
     ],
 )
@@ -76,6 +88,13 @@ def test_an_error_never_has_the_exit_code_of_findings(dwctl, node, line, method)
     node.answers[method] = Corrupt("test.corrupt", "it cannot be read")
     ran = dwctl(*line.split())
     assert (ran.code, "it cannot be read" in ran.err) == (5, True)
+
+
+@pytest.mark.parametrize(("complete", "code"), [(True, 0), (False, 1)])
+def test_dispose_fails_if_data_may_remain(dwctl, node, monkeypatch, complete, code):
+    monkeypatch.setattr("dwctl.commands.features.compliance.disposal.run_job", lambda *_, **__: IMPORT)
+    node.answers["GetDisposal"] = classes_pb2.DisposalCertificate(complete=complete)
+    assert dwctl("compliance", "dispose", "charts", "--reason", "expired", "--yes").code == code
 
 
 @pytest.mark.parametrize(("options", "count", "code"), [((), 3_000, 1), (("--limit", "1000"), 1_000, 0)])

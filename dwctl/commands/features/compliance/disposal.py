@@ -12,6 +12,7 @@ from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, table
+from dwd.base.errors import DwError
 from dwd.base.units import counted, format_bytes, format_time
 
 app = typer.Typer()
@@ -33,11 +34,18 @@ def dispose(
 ) -> None:
     """Permanently delete data, verify the deletion and issue a signed certificate.
 
-    Data that must be retained is not deleted.
+    Data that must be retained is not deleted. Exits 1 if the certificate says that some of the data may remain.
     """
     given = {"bucket": bucket, "class": data_class, "prefix": prefix, "reason": reason}
     arguments = {name: value for name, value in given.items() if value}
-    run_job(client, sink, "class.dispose", arguments, flags, destroys=bucket)
+    if (job := run_job(client, sink, "class.dispose", arguments, flags, destroys=bucket)) is None:
+        return
+    if not client.ask(client.classes.GetDisposal, client.classes_pb.GetDisposalRequest(job=job.job)).complete:
+        raise DwError(
+            "disposal.remains",
+            "the objects are deleted, but some of their data may remain in this region",
+            hint=f"see where: dwctl compliance certificate show {job.job}",
+        )
 
 
 @certificate_app.command("list", epilog="Example: dwctl compliance certificate list")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.gaps import incomplete_error
 from dwctl.output import Output, can_ask, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
@@ -95,7 +96,10 @@ def run_tests(
     proofs: ProofsFlag = False,
     context: ContextOption = None,
 ) -> None:
-    """Run the self-tests now. Each test attempts something that a check forbids. Exits 1 if a check is violated."""
+    """Run the self-tests now. Each test attempts something that a check forbids.
+
+    Exits 1 if a check is violated, and 5 if one could not be assessed.
+    """
     with admin(context) as client:
         request = client.compliance_pb.ComplianceStatusRequest(framework=framework, bucket=bucket)
         reply = client.change(client.compliance.RunSelfTests, request, seconds=TEST_SECONDS)
@@ -106,6 +110,8 @@ def run_tests(
             f"{counted(violated, 'check')} violated",
             hint="fix the violations, then rerun the test",
         )
+    if unknown := sum(check.state == State.NOT_ASSESSED for check in reply.checks):
+        raise incomplete_error(f"{counted(unknown, 'check')} not assessed", "see the reasons above, then retry")
 
 
 @app.command("sign-in", epilog="Example: dwctl compliance sign-in")

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.cluster.events import event_line
+from dwctl.gaps import require_responses
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, as_document
 from dwd.base.escaping import escape_invisible
@@ -39,3 +40,4 @@ def why(client: Client, sink: Output, thing: Annotated[str, typer.Argument(metav
     if reply.events:
         lines += ["latest events:", *(f"  {event_line(event)}" for event in reply.events)]
     sink.print_result(as_document(reply), "\n".join(map(escape_invisible, lines)))
+    require_responses(reply.silent_nodes)

@@ -129,6 +129,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
             standing=explanation.standing,
             reasons=[pb.Reason(about=r.about, waits_for=r.waits_for, next=r.next) for r in explanation.reasons],
             events=map(event_message, explanation.events),
+            silent_nodes=explanation.silent_nodes,
         )
 
 

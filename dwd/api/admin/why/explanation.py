@@ -30,3 +30,5 @@ class Explanation:
     """The resources whose cluster events are relevant, as tags such as "node/n3"."""
     events: tuple[EventRow, ...] = ()
     """The latest events about those subjects, oldest first."""
+    silent_nodes: tuple[str, ...] = ()
+    """The nodes whose part of the answer is missing."""

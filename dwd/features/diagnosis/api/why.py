@@ -32,7 +32,8 @@ def _explain(name: str, reply: pb.ListRefusalsReply) -> Explanation:
         status += ", and more; see `dwctl why key/KEY`"
     if reply.missing:
         status += f"; no data from {', '.join(reply.missing)}"
-    return Explanation(id=name, what=ALL, standing=status, reasons=tuple(map(_to_reason, reply.refusals)))
+    reasons = tuple(map(_to_reason, reply.refusals))
+    return Explanation(id=name, what=ALL, standing=status, reasons=reasons, silent_nodes=tuple(reply.missing))
 
 
 def _to_reason(row: pb.RefusedRequests) -> Reason:

@@ -539,6 +539,7 @@ class ExplainReply(_message.Message):
     STANDING_FIELD_NUMBER: _builtins.int
     REASONS_FIELD_NUMBER: _builtins.int
     EVENTS_FIELD_NUMBER: _builtins.int
+    SILENT_NODES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     what: _builtins.str
     """The type of the resource: "job", "node", "device", "group", "shard", "bucket", "object", "block" or "cluster"."""
@@ -552,6 +553,10 @@ class ExplainReply(_message.Message):
     def events(self) -> _containers.RepeatedCompositeFieldContainer[_events_pb2.Event]:
         """The most recent events about the resource, oldest first."""
 
+    @_builtins.property
+    def silent_nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Nodes that did not respond, and whose refusals are missing."""
+
     def __init__(
         self,
         *,
@@ -560,10 +565,11 @@ class ExplainReply(_message.Message):
         standing: _builtins.str = ...,
         reasons: _abc.Iterable[Global___Reason] | None = ...,
         events: _abc.Iterable[_events_pb2.Event] | None = ...,
+        silent_nodes: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "id", b"id", "reasons", b"reasons", "standing", b"standing", "what", b"what"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["events", b"events", "id", b"id", "reasons", b"reasons", "silent_nodes", b"silent_nodes", "standing", b"standing", "what", b"what"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

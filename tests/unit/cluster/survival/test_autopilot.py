@@ -187,6 +187,15 @@ async def test_maintenance_that_is_ended_leaves_nothing_behind_and_a_renewed_one
         watch.site.apply(first.removal_command())
 
 
+@virtual
+async def test_extended_maintenance_keeps_its_reason() -> None:
+    watch = Watch()
+    await watch.maintenance.begin([watch.row(5)], 600, by="ann", reason="new fans")
+    await watch.maintenance.begin([watch.row(4), watch.row(5)], 900, by="ann", reason="")
+    absences = list_absences(watch.site.topology(), AbsenceKind.MAINTENANCE)
+    assert {node: absence.notice.reason for node, absence in absences.items()} == {4: "", 5: "new fans"}
+
+
 @pytest.mark.parametrize(("seconds", "reason"), [(8 * 86_400, ""), (60, "two\nlines"), (60, "x" * 101)])
 @virtual
 async def test_maintenance_refuses_bad_input_and_changes_nothing(seconds: int, reason: str) -> None:
