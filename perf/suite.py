@@ -19,6 +19,7 @@ QUICK = {
     "undo": "--only undo --objects 10_000",
     "store": "--quick",
     "minio": "--quick",
+    "calls": "--rounds 1 --seconds 0.2",
     "one_node": "--rounds 3 --seconds 1 --starts 2",
     "coding": "--blocks 24",
     "nodes": "--seconds 3 --simulated 1 10 100",

@@ -1,4 +1,4 @@
-"""One process of dwd, of MinIO, or of the floor, each at its defaults, on loopback and without TLS."""
+"""One process of dwd, of MinIO, of SeaweedFS or of the floor, each at its defaults, on loopback and without TLS."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from perf.harness.aims import MINIO
+from perf.harness.aims import MINIO, SEAWEEDFS
 from perf.harness.consensus_system import free_ports
 from perf.peers.minio import ENVIRONMENT
 from perf.peers.s3_server import ACCESS_KEY, SECRET_KEY, START_SECONDS, Peer
@@ -67,6 +67,35 @@ class Quickstart(SingleServer):
         path = os.pathsep.join(filter(None, (str(self._tree), self._environment.get("PYTHONPATH"))))
         keys = {"DWD_QUICKSTART_ACCESS_KEY": ACCESS_KEY, "DWD_QUICKSTART_SECRET_KEY": SECRET_KEY}
         self._spawn("dwd", command, self._tree, {**self._environment, **keys, "PYTHONPATH": path})
+
+
+class StandIn(Quickstart):
+    note = "dwd server, with one directory"
+
+    def _launch(self) -> None:
+        command = [sys.executable, "-m", "dwd.node.cli", "server", f"--address={self._addresses[0]}"]
+        listeners = {"DWD_LISTEN_ADMIN": self._addresses[1], "DWD_LISTEN_GRPC": self._addresses[2]}
+        environment = {**ENVIRONMENT, **listeners, "PYTHONPATH": str(self._tree)}
+        self._spawn("dwd", [*command, str(self.folder / "drive")], self._tree, environment)
+
+
+class WeedMini(SingleServer):
+    name = SEAWEEDFS
+    note = "weed mini, which syncs nothing"
+    health_path = "/status"
+
+    def __init__(self, weed: Path, folder: Path) -> None:
+        super().__init__(folder)
+        self._weed = weed
+
+    def _launch(self) -> None:
+        listeners = [f"-{part}.port{kind}" for part in ("master", "volume", "filer", "admin") for kind in ("", ".grpc")]
+        ports = dict(zip([*listeners, "-s3.port.grpc"], free_ports(len(listeners) + 1), strict=True))
+        ports |= {"-s3.port": int(self._addresses[0].partition(":")[2]), "-s3.port.iceberg": 0, "-s3.port.lance": 0}
+        options = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-webdav=false", "-admin.ui=false"]
+        options += (f"{flag}={port}" for flag, port in ports.items())
+        keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+        self._spawn("weed", [str(self._weed), "mini", f"-dir={self.folder}", *options], environment=keys)
 
 
 class PlainMinIO(SingleServer):
