@@ -59,12 +59,16 @@ from dwd.meta.document_search import DocumentSearch
 from dwd.meta.restore_targets import RestoreTargets, read_restore_targets
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, VersionedCache
+from dwd.runtime.throttle import Throttle
 
 A = TypeVar("A")
 K = TypeVar("K", bound=Hashable)
 
-WATCHED = frozenset(Part) - {Part.JOBS, Part.EVENTS, Part.OUTLOOK}
-"""The parts of the control group that `watch` covers by default. Jobs are omitted because they change every second."""
+TOPOLOGY = frozenset({Part.TOPOLOGY})
+"""The part of the control group that most watchers depend on: nodes, devices, shards, versions and settings."""
+_CLIENT_PARTS = frozenset({Part.BUCKETS, Part.USERS, Part.QUOTAS, Part.ACCOUNTS, Part.RECORDS})
+"""The parts that S3 and IAM requests change."""
+CLIENT_CHANGE_SECONDS = 0.25
 BUCKETS_A_TURN = 200
 """The buckets that `iter_buckets` reads between two pauses for the event loop."""
 
@@ -97,7 +101,7 @@ class ControlView:
         self._remotes: tuple[int, dict[str, RemoteRow]] | None = None
         self._named_keys: tuple[int, dict[str, NamedKeyRow]] | None = None
         self._outlook = VersionedCache[bytes]()
-        self._record_kinds = VersionedCache[bool]()
+        self._record_kinds: dict[str, tuple[int, bool]] = {}
         self._records = VersionedCache[tuple[RecordRow, ...]]()
         self._single_records = VersionedCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
@@ -343,7 +347,10 @@ class ControlView:
         def load(reader: Reader) -> bool:
             return bool(records.list_records(reader, ListRecords(prefix=f"{kind}/", limit=1)).records)
 
-        return self._record_kinds.get(kind, self._versions[Part.RECORDS], lambda: self._read(load))
+        revision = self.record_revision(kind)
+        if (known := self._record_kinds.get(kind)) is None or known[0] != revision:
+            known = self._record_kinds[kind] = (revision, self._read(load))
+        return known[1]
 
     def records(self, prefix: str) -> tuple[RecordRow, ...]:
         """Returns the first page of records under `prefix`. The result is cached until any record changes."""
@@ -507,7 +514,7 @@ class ControlView:
             self._prepared.append((frozenset(parts), cache))
         return cache
 
-    def watch(self, callback: Callable[[], None], parts: frozenset[Part] = WATCHED) -> Callable[[], None]:
+    def watch(self, callback: Callable[[], None], parts: frozenset[Part]) -> Callable[[], None]:
         """Calls `callback` on the event loop after any of `parts` changes. Returns a function that unsubscribes.
 
         Several changes may result in a single call.
@@ -518,6 +525,17 @@ class ControlView:
 
         def stop() -> None:
             self._watchers.pop(number, None)
+
+        return stop
+
+    def watch_throttled(self, callback: Callable[[], None], parts: frozenset[Part]) -> Callable[[], None]:
+        """Like `watch`, for background work. A series of changes by clients causes only a few calls a second."""
+        throttle = Throttle(callback, CLIENT_CHANGE_SECONDS)
+        stops = (self.watch(callback, parts - _CLIENT_PARTS), self.watch(throttle.call, parts & _CLIENT_PARTS))
+
+        def stop() -> None:
+            for each in (*stops, throttle.cancel):
+                each()
 
         return stop
 

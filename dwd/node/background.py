@@ -38,7 +38,7 @@ from dwd.meta.jobs.store import JobStore
 from dwd.meta.jobs.sweep import FenceSweeper
 from dwd.meta.rpc.leaderships import GrpcLeaderships
 from dwd.meta.rpc.state_check import GrpcStateCheck
-from dwd.meta.view import WATCHED
+from dwd.meta.view import TOPOLOGY
 from dwd.meta.workers.checkpoint import CheckpointWorker
 from dwd.meta.workers.deletion import DeletionWorker
 from dwd.meta.workers.leaderships import LeadershipWorker
@@ -214,7 +214,7 @@ class Background:
             self._start_block_workers()
             self._start_object_workers()
 
-        unwatch = view.watch(begin)
+        unwatch = view.watch(begin, TOPOLOGY)
         begin()
         self.regions.start(self.jobs)
         self.workers.quiet.add_condition(SteadyState(self.metadata.host, view, self.storage.devices.slots).is_steady)
@@ -226,9 +226,10 @@ class Background:
 
         `PACE_FULL` is for workers that mostly wait for other nodes, and whose delay puts a Raft group at risk.
         """
+        view = self.metadata.client.view
         for worker in filter(None, workers):
             self.workers.add(worker, pace=pace)
-            self.metadata.client.view.watch(partial(self.workers.wake, worker.name), frozenset(wakes_on))
+            view.watch_throttled(partial(self.workers.wake, worker.name), frozenset(wakes_on))
 
     def _start_local_workers(self) -> None:
         context, clocks = self.node_context, GrpcClocks(self.network.channels, self.node_context.clock)
@@ -279,7 +280,7 @@ class Background:
                 own_devices=len(context.settings.devices),
             ),
             FenceWorker(local=self.storage.fragments, meta=meta),
-            wakes_on=WATCHED,
+            wakes_on=TOPOLOGY,
         )
         self._start(
             RetireWorker(meta=meta, clock=clock, after_seconds=blocks.layout_retire_seconds),
@@ -302,7 +303,7 @@ class Background:
             clock=clock,
             rng=context.rng,
         )
-        self._start(membership, pace=PACE_FULL, wakes_on=WATCHED)
+        self._start(membership, pace=PACE_FULL, wakes_on=TOPOLOGY)
         self._start(LivenessWorker(node=node, client=meta, host=host, clock=clock), pace=PACE_FULL)
         self._start(
             self.shards.gauges,
@@ -319,7 +320,7 @@ class Background:
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
             OldStoreUpgrader(host=host, client=meta, clock=clock),
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),
-            wakes_on=WATCHED,
+            wakes_on=TOPOLOGY,
         )
         leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.get_busy_shard_loads
         self._start(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
@@ -346,14 +347,15 @@ class Background:
         self._start(
             *make_lifecycle_workers(meta, self.catalogue, self.store, self.tiers, context.clock, context.passes)
         )
-        self._start(*make_notification_workers(context, meta, self.tasks), pace=PACE_FULL, wakes_on=WATCHED)
+        notifiers = make_notification_workers(context, meta, self.tasks)
+        self._start(*notifiers, pace=PACE_FULL, wakes_on={Part.TOPOLOGY, Part.BUCKETS, Part.REMOTES})
         self._start(
             VaultWorker(meta, context.keyring, context.clock), pace=PACE_FULL, wakes_on=frozenset({Part.BUCKETS})
         )
 
     def _start_block_workers(self) -> None:
         clock, view = self.node_context.clock, self.metadata.client.view
-        self._start(self.healing.walker, wakes_on=WATCHED)
+        self._start(self.healing.walker, wakes_on=TOPOLOGY)
         self._start(self.healing.worker, pace=PACE_FULL)  # the devices pace it: dwd.blocks.devices.pacing
         self.healing.queue.on_offer = partial(self.workers.wake, self.healing.worker.name)
         watch_repair_pace(view, self.storage, self.node_context.identity.node_id)

@@ -27,6 +27,7 @@ from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
+from dwd.meta.view import TOPOLOGY
 from dwd.node.background import Background
 from dwd.node.collector import MetricsPush, export_traces
 from dwd.node.config.settings import Settings
@@ -159,7 +160,7 @@ class Daemon:
             await upgrade_group_versions(metadata.client, bootstrap, node_context.clock)
             await metadata.trail_parts.founder.work()
         background.workers.add(window)
-        metadata.client.view.watch(partial(background.workers.wake, window.name))
+        metadata.client.view.watch(partial(background.workers.wake, window.name), TOPOLOGY)
         background.start(listeners.addresses)
         await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:

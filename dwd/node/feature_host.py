@@ -14,7 +14,6 @@ from dwd.features.context import FeatureContext
 from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.kinds import JobKind, JobPlan, Queued, ReplacesObjects, RunningJob
 from dwd.meta.jobs.runner import JobRunner
-from dwd.meta.view import WATCHED
 from dwd.runtime import lazy
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress, Worker, read_quiet_seconds
@@ -74,8 +73,8 @@ async def _run_workers(context: FeatureContext, specs: Iterable[WorkerSpec]) -> 
         for worker in workers:
             runner.add(worker, pace=worker.spec.pace)
             stack.push_async_callback(runner.stop, worker.name)
-            stack.callback(view.watch(partial(runner.wake, worker.name), worker.spec.wakes_on))
-        stack.callback(view.watch(wake_due, WATCHED | {Part.JOBS}))
+            stack.callback(view.watch_throttled(partial(runner.wake, worker.name), worker.spec.wakes_on))
+        stack.callback(view.watch_throttled(wake_due, frozenset(Part) - {Part.EVENTS, Part.OUTLOOK}))
         yield
 
 

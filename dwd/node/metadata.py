@@ -19,6 +19,7 @@ from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.replicas import Replicas
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.client import LEAVE_SECONDS, MetaClient
+from dwd.meta.core.control.state import Part
 from dwd.meta.local import LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.rpc.peers import GrpcPeers
@@ -26,6 +27,7 @@ from dwd.meta.rpc.service import MetaService
 from dwd.meta.rpc.state_check import GrpcStateCheck
 from dwd.meta.state_check import StateChecker
 from dwd.meta.store.databases import Databases
+from dwd.meta.view import TOPOLOGY
 from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.context import NodeContext
 from dwd.node.interpreter import build_process_options
@@ -155,7 +157,7 @@ async def open_audit_log(
     audit = AuditContext.build(recorder, founder, keys, replicas, meta, clock)
     checker.on_wrong.append(audit.record_corruption)
     with ExitStack() as stack:
-        stack.callback(meta.view.watch(recorder.wake))
+        stack.callback(meta.view.watch(recorder.wake, TOPOLOGY | {Part.RECORDS}))
         stack.enter_context(metrics.export_gauges(recorder.status))
         async with recorder.running(node_context.on_fatal):
             yield audit

@@ -14,8 +14,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.blocks.rpc.client import EXCHANGE, LANE
 from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
+from dwd.meta.core.control.state import Part
 from dwd.meta.freshness import Freshness
-from dwd.meta.view import ControlView
+from dwd.meta.view import TOPOLOGY, ControlView
 from dwd.net.discovery.duplicate_check import build_twin_error, require_no_duplicate
 from dwd.net.discovery.rpc.gossip import GrpcGossip
 from dwd.net.discovery.table import AddressTable
@@ -231,7 +232,7 @@ class Network:
                     _log.info("closed the streams of operators who no longer have access", streams=closed_streams)
 
         self.membership.set_freshness_check(freshness.require)
-        view.watch(apply_changes)
+        view.watch(apply_changes, TOPOLOGY | {Part.OPERATORS})
         apply_changes()
 
     def _disconnect_removed(self, node: NodeId) -> None:

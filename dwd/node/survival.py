@@ -17,6 +17,7 @@ from dwd.cluster.survival.core.forecast import describe_node_loss_after
 from dwd.cluster.survival.maintenance import Maintenance
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.rpc.leaderships import GrpcLeaderships
+from dwd.meta.view import TOPOLOGY
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.context import NodeContext
 from dwd.node.metadata import Metadata
@@ -52,7 +53,7 @@ def build_survival_context(
     def update_leadership_preference() -> None:
         metadata.host.avoid_leadership(wanted=state.admission() is not Admission.OPEN)
 
-    meta.view.watch(update_leadership_preference)
+    meta.view.watch(update_leadership_preference, TOPOLOGY)
     update_leadership_preference()
     return SurvivalContext(
         assessor=failover.assessor,

@@ -11,7 +11,7 @@ from dwd.features.audit.retention.settings import SETTINGS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.points import SQL_TABLES
 from dwd.meta.core.control.state import Part
-from dwd.meta.view import WATCHED
+from dwd.meta.view import TOPOLOGY
 
 FEATURE = Feature(
     name="audit",
@@ -45,7 +45,7 @@ FEATURE = Feature(
         ),
     ),
     workers=(
-        WorkerSpec("audit.found", "dwd.features.audit.wiring:workers", wakes_on=WATCHED),
+        WorkerSpec("audit.found", "dwd.features.audit.wiring:workers", wakes_on=TOPOLOGY),
         WorkerSpec("audit.roots", "dwd.features.audit.wiring:workers"),
         WorkerSpec("audit.seal", "dwd.features.audit.retention.wiring:workers"),
         WorkerSpec("audit.anchor", "dwd.features.audit.retention.anchors.wiring:workers", has_records("audit.anchor")),

@@ -38,7 +38,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.fleet import GrpcFleet
 from dwd.meta.catalogue import BlockCatalogue, ClientCatalogue
 from dwd.meta.client import MetaClient
-from dwd.meta.view import ControlView
+from dwd.meta.view import TOPOLOGY, ControlView
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.blocks.device_membership import DeviceMembership
 from dwd.node.context import NodeContext
@@ -215,7 +215,7 @@ def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None
         if topology is not None:
             storage.fragments.pacing.fixed = PACE.effective_value(topology, node=node)
 
-    view.watch(apply_pace)
+    view.watch(apply_pace, TOPOLOGY)
     apply_pace()
 
 

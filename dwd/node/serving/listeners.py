@@ -22,6 +22,7 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeAddresses
+from dwd.meta.view import TOPOLOGY
 from dwd.net.http.reloading_tls import ReloadingTls, SavedCertificates, load_listener_tls
 from dwd.node.background import Background
 from dwd.node.built_in import BUILT_IN
@@ -179,7 +180,7 @@ async def _start_s3(
 def _start_keyring_sync(node_context: NodeContext, metadata: Metadata, stack: AsyncExitStack) -> None:
     view, keep_at = metadata.client.view, node_context.paths.keyring
     sync = KeyringSync(identity=node_context.identity, ring=node_context.keyring, keep_at=keep_at, view=view)
-    stack.callback(view.watch(sync.refresh))
+    stack.callback(view.watch(sync.refresh, TOPOLOGY))
     sync.refresh()
 
 

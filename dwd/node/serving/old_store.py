@@ -15,6 +15,7 @@ from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.client import MetaClient
 from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.meta.disk.vacuum_worker import VacuumWorker
+from dwd.meta.view import TOPOLOGY
 from dwd.meta.workers.liveness import LivenessWorker
 from dwd.meta.workers.membership import MembershipWorker
 from dwd.meta.workers.old_store import OldStoreUpgrader, explain_old_store
@@ -66,7 +67,7 @@ class VersionBarrier:
         if meta.version(CONTROL_GROUP) < OLDEST_SERVED:
             workers.hold_all_except(EARLY_WORKERS)
             middleware.checks.insert(0, self._refuse)
-            self._unwatch = meta.view.watch(self._open_if_upgraded)
+            self._unwatch = meta.view.watch(self._open_if_upgraded, TOPOLOGY)
 
     @property
     def is_closed(self) -> bool:

@@ -17,6 +17,7 @@ from dwd.features.audit.recording.keys import Keys
 from dwd.features.audit.recording.recorder import Recorder
 from dwd.features.audit.recording.replicas import Replicas
 from dwd.features.audit.recording.spool import Spool
+from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.local import LocalGroups
 from dwd.net.keys.keyring import Keyring, new_keyring
@@ -85,7 +86,7 @@ async def audit_nodes(
         ring, holding = new_keyring(), list(nodes.values())[: holders or count]
         made = [AuditNode(node, holding, ring, root) for node in nodes.values()]
         for one in made:
-            stack.callback(one.node.client.view.watch(one.recorder.wake))
+            stack.callback(one.node.client.view.watch(one.recorder.wake, frozenset({Part.TOPOLOGY, Part.RECORDS})))
             await stack.enter_async_context(one.recorder.running(_raise))
         if founded:
             await raise_control(made)

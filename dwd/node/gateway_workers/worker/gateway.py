@@ -26,6 +26,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.quorum_watch import wait_for_quorum_loss
 from dwd.meta.store.guest import GuestDatabases
+from dwd.meta.view import TOPOLOGY
 from dwd.net.http.reloading_tls import SavedCertificates, load_listener_tls
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
@@ -114,7 +115,7 @@ class Gateway:
         """
         process, meta, settings = self._process, self._meta, self._process.settings
         sync = KeyringSync(identity=process.identity, ring=process.keyring, keep_at=None, view=meta.view)
-        stack.callback(meta.view.watch(sync.refresh))
+        stack.callback(meta.view.watch(sync.refresh, TOPOLOGY))
         _ = await stack.enter_async_context(export_traces(settings, meta.view))
         stack.push_async_callback(self._channels.close)
         rounds = await SocketCarrier.from_socket(socket.socket(fileno=self._config.rounds))
