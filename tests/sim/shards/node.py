@@ -89,7 +89,7 @@ class ShardNode(SimNode):
             Follower(client, clock, world.ledger),
         ):
             runner.add(_Watched(worker, world))
-        client.view.watch(partial(runner.wake, resharder.name))
+        client.view.watch(partial(runner.wake, resharder.name), frozenset({Part.TOPOLOGY}))
         client.view.watch(partial(runner.wake, jobs.name), frozenset({Part.JOBS}))
         self._workers.spawn(client.freshness.run(), name="freshness")
 
