@@ -14,7 +14,7 @@ async def test_worker_that_is_due_is_built_though_it_never_gets_to_work() -> Non
     context.build = AsyncMock(return_value=[spec])
     async with AsyncExitStack() as stack:
         await start_workers(context, [Feature(name="one", workers=(spec,))], before_drain=stack, after_drain=stack)
-        for watch in context.meta.view.watch.call_args_list:
+        for watch in context.meta.view.watch_throttled.call_args_list:
             watch.args[0]()
         await until(lambda: context.build.called)
 
