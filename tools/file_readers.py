@@ -23,7 +23,7 @@ ALLOWED = {
     "files that dwd or dwctl wrote for itself": """
         dwctl/cmdline/values.py dwctl/dev/ dwctl/probe.py dwd/blocks/devices/ dwd/features/backup/wiring.py
         dwd/features/compliance/enforcement/checks/crypto.py dwd/features/drills/scenarios/corruption.py
-        dwd/features/upgrade/offline/images.py dwd/features/upgrade/slots/examiner.py
+        dwd/node/upgrade/images.py dwd/features/upgrade/slots/examiner.py
         dwd/features/upgrade/slots/installer.py dwd/features/upgrade/slots/link.py
         dwd/features/upgrade/slots/release_directory.py:hold_flock
         dwd/features/upgrade/slots/release_directory.py:read_origin

@@ -15,9 +15,9 @@ from dwd.base.releases import (
     THIS_SERIES,
     series_for_active_version,
 )
-from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.meta.core.command_versions import SINCE
 from dwd.net.rpc.wire_versions import WIRE
+from dwd.node.config.former_names import RENAMED
 from dwd.node.data_dir.formats import FORMATS, MIGRATIONS
 
 COLUMNS = 120
@@ -96,14 +96,7 @@ def _migrations() -> Iterator[str]:
         if one.irreversible:
             yield fill(f"{one} cannot be rolled back. {one.irreversible}", COLUMNS) + "\n"
     yield "These names of `dwd.toml` have changed. A former name works, with a warning, in every later release.\n"
-    yield _table(
-        ("former name", "name", "since"),
-        (
-            (f"`{former}`", f"`{now}`", series_for_active_version(renaming.version).name)
-            for renaming in OFFLINE.renamings
-            for former, now in renaming.names
-        ),
-    )
+    yield _table(("former name", "name"), ((f"`{former}`", f"`{now}`") for former, now in RENAMED.items()))
 
 
 def _gates() -> Iterator[str]:

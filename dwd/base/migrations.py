@@ -1,4 +1,4 @@
-"""Types shared by the migrations that change the format of a Raft group's tables, a node's files or its configuration.
+"""Describes the migrations that change the format of a Raft group's tables.
 
 Invariant: a released migration never changes. To enforce this, each applied migration is recorded with its checksum. A
 node refuses to continue if a recorded checksum differs from the one that its own code has for that migration.
@@ -22,8 +22,6 @@ class Kind(StrEnum):
     """Takes effect atomically, in one entry of a Raft group's log."""
     ONLINE = "online"
     """Processes the rows of a Raft group's tables in throttled batches, while clients are being served."""
-    OFFLINE = "offline"
-    """Changes a storage format on one node while the data is not in use."""
 
 
 class Scope(StrEnum):
@@ -36,14 +34,11 @@ class Scope(StrEnum):
     CONTROL = "control"
     SHARD = "shard"
     AUDIT = "audit"
-    DEVICE_INDEX = "device index"
-    ARCHIVE = "archive"
-    CONFIGURATION = "configuration"
 
 
 @frozen
 class Description:
-    """A migration's metadata. Migrations of Raft groups are numbered from 1, and those of a node from 1001."""
+    """A migration's metadata. Migrations are numbered from 1."""
 
     number: int
     name: str

@@ -56,7 +56,7 @@ from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, upgrade_group_versions
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
-from dwd.node.upgrade.offline import run_offline_migrations
+from dwd.node.upgrade.images import remove_stale_images
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc.epoch_check import require_current_epoch
 from dwd.runtime.loop_lag import LoopLag
@@ -127,7 +127,7 @@ class Daemon:
         self._epochs = node_context.epochs
         await survey_marked(node_context, network.channels)
         stack.callback(report_later_changes(node_context))
-        await stack.enter_async_context(run_offline_migrations(node_context))
+        await asyncio.to_thread(remove_stale_images, node_context.paths.working_copies_dir)
         storage = await stack.enter_async_context(Storage.open(node_context))
         await _require_current_metadata(node_context, network, storage)
         mirror_is_newer = await drop_outdated_replicas(node_context, network.channels, storage.log)

@@ -1,9 +1,8 @@
-"""Real binaries of several series on one node's files: past releases, this tree, and this tree with a new format."""
+"""Real binaries of several series on one node's files: past releases, and this tree."""
 
 from __future__ import annotations
 
 import json
-import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import count
@@ -14,15 +13,12 @@ from typing import Any
 import pytest
 
 from dwd.base.releases import THIS, THIS_SERIES
-from dwd.node.data_dir.data_marker import read_marker, write_marker
-from dwd.runtime.os_files import OsFiles
-from perf.upgrade.wheels import COMMITS, ROOT, TAGGED
+from perf.upgrade.wheels import COMMITS, TAGGED
 from tests.golden import nodes as golden
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import run, until
 from tests.support.daemons.install import Node
 from tests.support.daemons.upgrading import export_release
-from tests.support.features import offline_samples as samples
 
 pytestmark = pytest.mark.campaign
 
@@ -55,20 +51,6 @@ def require_objects(s3: Any) -> None:
         assert until("the object is read", get)["Body"].read() == golden.body(one["Key"])
 
 
-def with_new_index(target: Path, version: int) -> Path:
-    """Returns a copy of this tree that brings a format of the index with that active version."""
-    shutil.copytree(ROOT / "dwd", target / "dwd")
-    shutil.copy(samples.__file__, target / "samples.py")
-    with (target / "dwd/features/upgrade/offline/catalogue.py").open("a") as catalogue:
-        catalogue.write("import dataclasses, samples\n")
-        catalogue.write(
-            f"OFFLINE = Catalogue((*OFFLINE.migrations, dataclasses.replace(samples.ENDS, version={version})))\n"
-        )
-    with (target / "dwd/blocks/devices/volumes/index.py").open("a") as index:
-        index.write("FORMATS = (2, 3)\n")
-    return target
-
-
 @pytest.mark.parametrize("release", golden.RELEASES)
 def test_every_object_is_served_when_this_tree_starts_on_a_released_node(release: str, tmp_path: Path) -> None:
     node, s3 = from_golden(release, tmp_path)
@@ -77,26 +59,6 @@ def test_every_object_is_served_when_this_tree_starts_on_a_released_node(release
         require_objects(s3)
         assert daemon.end() == 0
     assert '"level":"error"' not in daemon.text()
-
-
-def test_daemon_migrates_at_its_start_and_back_at_its_stop(tmp_path: Path) -> None:
-    """The marker says that a rollback has not happened yet, and the groups say that it has."""
-    node, s3 = from_golden(TAGGED, tmp_path / "node")
-    index, marker = node.data / "devices/d0/index.sqlite", read_marker(OsFiles(), node.data / "node.json")
-    write_marker(OsFiles(), node.data / "node.json", cluster=marker.cluster, node=marker.node, version=samples.NOW)
-    node.source = with_new_index(tmp_path / "source", samples.NOW)
-    with node.daemon() as daemon:
-        node.wait_ready(daemon)
-        require_objects(s3)
-        assert samples.run(index, "PRAGMA user_version") == [(3,)]
-        node.source = None
-        (fault,) = node.dwd("check-config", "--json").json["faults"]
-        assert "(ends-of-fragments)" in fault["message"]
-        assert daemon.end() == 0
-    assert "will be rebuilt" not in daemon.text()
-    assert samples.run(index, "PRAGMA user_version") == [(2,)]
-    assert read_marker(OsFiles(), node.data / "node.json") == marker
-    node.dwd("check-config").good()
 
 
 @pytest.mark.parametrize("past", [TAGGED], indirect=True)

@@ -58,7 +58,7 @@ def roll_back(lab: Lab, release: str) -> None:
 
 
 def restart(lab: Lab, name: str) -> None:
-    """A stop marks the node's data with the active version, and a start runs its offline migrations."""
+    """A stop marks the node's data with the active version."""
     lab.act("stop", name)
     lab.act("start", name)
 

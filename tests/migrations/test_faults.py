@@ -234,7 +234,7 @@ def test_checksum_stays_when_only_layout_and_comments_change() -> None:
 
 @pytest.mark.parametrize(
     "change",
-    [{"backward": ()}, {"irreversible": "both"}, {"scopes": (Scope.ARCHIVE,)}, {"walk": None, "walk_back": SIZES.walk}],
+    [{"backward": ()}, {"irreversible": "both"}, {"scopes": ()}, {"walk": None, "walk_back": SIZES.walk}],
 )
 def test_declaration_is_refused_when_it_contradicts_itself(change: dict[str, Any]) -> None:
     with pytest.raises(InvariantViolation):

@@ -22,7 +22,7 @@ class Place(Enum):
     EXIT_OF_ERROR = "dwd.base.exits:exit_code"
     BASE_ERROR = "dwd.base.errors:DwError"
     NODE_SETTINGS = "dwd.node.config.settings:Settings"
-    RENAMINGS = "dwd.features.upgrade.offline.catalogue:OFFLINE"
+    RENAMINGS = "dwd.node.config.former_names:RENAMED"
     CLUSTER_SETTINGS = "dwd.api.plugins.registry:CATALOGUE"
     S3_OPERATIONS = "dwd.api.s3.core.routing:Operation"
     REST_OPERATION = "dwd.api.rest.core.operations:Operation"

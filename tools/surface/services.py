@@ -34,9 +34,8 @@ def _node_settings() -> Iterator[str]:
     for section, field in Place.NODE_SETTINGS.get().model_fields.items():
         model = next(iter(typing.get_args(field.annotation)), field.annotation)
         keys += [f"{section}.{key}" for key in model.model_fields]
-    for renaming in reversed(Place.RENAMINGS.get().renamings):
-        for former, now in renaming.names:
-            keys += [former + key.removeprefix(now) for key in keys if f"{key}.".startswith(f"{now}.")]
+    for former, now in Place.RENAMINGS.get().items():
+        keys += [former + key.removeprefix(now) for key in keys if f"{key}.".startswith(f"{now}.")]
     return (f"config {key}" for key in keys)
 
 

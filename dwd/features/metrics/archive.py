@@ -45,8 +45,7 @@ FOLD_SHARE = 0.001
 FOLDS_A_ROUND = 25
 EVICTIONS_A_ROUND = 25
 APPLICATION_ID = 0x64776448
-FORMATS = (1,)
-"""The file formats. A new archive uses the first, and `dwd.features.upgrade.offline` migrates it to later ones."""
+FORMAT = 1
 _SCHEMA = """
 CREATE TABLE journal (at INTEGER NOT NULL, samples BLOB NOT NULL) STRICT;
 CREATE TABLE timeline (one INTEGER PRIMARY KEY, last REAL NOT NULL, ahead REAL NOT NULL) STRICT;
@@ -280,10 +279,10 @@ class Archive:
             with _transaction(db):
                 db.execute(_SCHEMA)
                 db.pragma("application_id", APPLICATION_ID)
-                db.pragma("user_version", FORMATS[0])
-        elif version not in FORMATS:
+                db.pragma("user_version", FORMAT)
+        elif version != FORMAT:
             raise _build_storage_error(
-                self._path, f"it has format {version}, but this release supports formats up to {FORMATS[-1]}"
+                self._path, f"it has format {version}, but this release supports formats up to {FORMAT}"
             )
 
     def _delete_corrupt_file(self, error: Exception) -> None:

@@ -90,8 +90,7 @@ class FinalizeKind:
         if upgrade is None and lowest == target and not pending:
             message = f"the cluster is already finalized at release {series_for_active_version(target).name}"
             raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
-        offline = [migration for migration in self._engine.offline if active < migration.version <= target]
-        migrations = [*(migration.description for migration in pending), *offline]
+        migrations = [migration.description for migration in pending]
         rows = sum(migration.rows_left for migration in pending)
         irreversible = [f"{migration}: {migration.irreversible}" for migration in migrations if migration.irreversible]
         if series_for_active_version(active).name not in {

@@ -23,7 +23,6 @@ from dwd.features.upgrade.finalize import FinalizeKind
 from dwd.features.upgrade.hook import HookSwitcher
 from dwd.features.upgrade.kubernetes.config import Kubernetes
 from dwd.features.upgrade.migrations.engine import MigrationEngine
-from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.ports import Switcher
 from dwd.features.upgrade.post_upgrade import PostUpgradeWorker
 from dwd.features.upgrade.preflight import Preflight
@@ -86,7 +85,7 @@ def upgrade_service(context: FeatureContext) -> UpgradeService:
         return (await region_agent(context).check_region_versions(versions, Release.parse(spec.target)), *others)
 
     nodes = GrpcMigrating(context.channels)
-    migrations = MigrationEngine(meta=context.meta, nodes=nodes, clock=context.clock, offline=OFFLINE.descriptions)
+    migrations = MigrationEngine(meta=context.meta, nodes=nodes, clock=context.clock)
     return UpgradeService(upgrades, jobs=context.jobs, findings=run_preflight, migrations=migrations)
 
 

@@ -1,4 +1,4 @@
-"""The commands about, trial, examine and migrate, which check this binary's compatibility and migrate data."""
+"""The commands about, trial, examine and migrate, which check this binary's compatibility and update its settings."""
 
 from __future__ import annotations
 
@@ -9,13 +9,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwd.base.exits import Exit, exit_code
-from dwd.base.migrations import Scope
+from dwd.base.exits import Exit
 from dwd.node.commands.common import ConfigOption, JsonFlag, print_line
 from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
-    from dwd.features.upgrade.offline.migrator import Run
     from dwd.node.config.settings import Settings
     from dwd.node.upgrade.trial import TrialResult
 
@@ -116,54 +114,19 @@ def _run_trial(settings: Settings) -> TrialResult:
 
 def migrate(
     config: ConfigOption = None,
-    dry_run: Annotated[
-        bool,
-        typer.Option(
-            "--dry-run", help="Count and time the migrations on snapshots, including those that finalizing will run."
-        ),
-    ] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only list the former names.")] = False,
     as_json: JsonFlag = False,
 ) -> None:
-    """Migrate the settings file, device indexes and metrics archive to the cluster's active version.
-
-    Migrates forward after finalizing, and backward after a rollback. Safe to repeat.
-
-    The daemon migrates its own stores when it starts and stops. Only this command rewrites the settings file.
-    """
+    """Replace former names of sections and keys in the settings file. Safe to repeat."""
     with speed_up_imports():
-        from dwd.node.upgrade.migrate import migrate_node
+        from dwd.node.config.load import load_with_former_names
+        from dwd.node.config.settings_text import rename_keys_in_file
 
-    result = migrate_node(config, os.environ, dry_run=dry_run)
-    lines = [_format_run(run, result.version, dry_run=dry_run) for run in result.runs] or ["nothing to migrate"]
-    facts = {
-        "version": result.version,
-        "dry_run": dry_run,
-        "runs": [_encode_run(run) for run in result.runs],
-        "notes": result.notes,
-        "applied": [asdict(row) for row in result.applied],
-    }
-    print_line(json.dumps(facts) if as_json else "\n".join([*lines, *(f"note: {note}" for note in result.notes)]))
-    if error := next((run.error for run in result.runs if run.error), None):
-        raise typer.Exit(exit_code(error))
-
-
-def _format_run(run: Run, version: int, *, dry_run: bool) -> str:
-    head = f"{run.migration} {run.direction} on {run.target}"
-    if run.error is not None:
-        return f"{head}: failed: {run.error}" + (f"\n  next: {run.error.hint}" if run.error.hint else "")
-    waits = run.direction == "forward" and run.migration.version > version
-    outcome = "waiting for `dwctl upgrade finalize`" if waits else "due" if dry_run else "done"
-    unit = "lines" if Scope.CONFIGURATION in run.migration.scopes else "rows"
-    return f"{head}: {outcome} ({unit}: {run.rows:,}; {run.seconds:.2f} s)"
-
-
-def _encode_run(run: Run) -> dict[str, object]:
-    error = run.error and {"code": run.error.code, "message": run.error.message, "hint": run.error.hint}
-    return {
-        "migration": asdict(run.migration),
-        "direction": run.direction,
-        "target": str(run.target),
-        "rows": run.rows,
-        "seconds": round(run.seconds, 3),
-        "error": error,
-    }
+    former = load_with_former_names(config, os.environ)[1]
+    renamed = {name.found: name.now for name in former if not name.found.isupper()}
+    notes = [str(name.fault) for name in former if name.found not in renamed]
+    if config and renamed and not dry_run:
+        rename_keys_in_file(config.resolve(), renamed.items())
+    lines = [f"{old} {'would become' if dry_run else 'is now'} {new}" for old, new in renamed.items()]
+    text = "\n".join([*(lines or ["nothing to migrate"]), *(f"note: {note}" for note in notes)])
+    print_line(json.dumps({"dry_run": dry_run, "renamed": renamed, "notes": notes}) if as_json else text)

@@ -17,7 +17,6 @@ from dwd.blocks.placement.core import layout
 from dwd.features.audit.recording import spool
 from dwd.features.backup.repository.core import keys as repository
 from dwd.features.metrics import archive, codec
-from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.features.upgrade.slots.core import manifest
 from dwd.meta.core.migrations import catalogue
 from dwd.meta.core.shard import extents
@@ -50,14 +49,14 @@ FORMATS = (
     Format("group database", _DATA, database.SCHEMA_VERSION),
     Format("recovery epoch", _DATA, epochs.FORMAT),
     Format("ledger of repairs", _DATA, repair_log.SCHEMA_VERSION),
-    Format("archive of metrics", _DATA, archive.FORMATS[-1]),
+    Format("archive of metrics", _DATA, archive.FORMAT),
     Format("chunk of metrics", _DATA, codec.FORMAT[0]),
     Format("spool of acts", _DATA, spool.FORMAT),  # stored text
     Format("identity", _IDENTITY, identity.FORMAT),
     Format("sealed box", _IDENTITY, node_encryption.FORMAT),
     Format("note of removal", _IDENTITY, removal.FORMAT),
     Format("device marker", _DEVICE, marker.FORMAT),
-    Format("device index", _DEVICE, index.FORMATS[-1]),
+    Format("device index", _DEVICE, index.FORMAT),
     Format("fragment", _DEVICE, fragment.FORMAT),
     Format("scrub position", _DEVICE, scrubber.FORMAT),
     Format("metadata copy", _DEVICE, copy_manifest.FORMAT),
@@ -74,5 +73,4 @@ FORMATS = (
     Format("backup repository", _OUTSIDE, repository.FORMAT),
     Format("evidence package", _OUTSIDE, evidence_packages.FORMAT),
 )
-MIGRATIONS = (*(one.description for one in catalogue.MIGRATIONS), *OFFLINE.descriptions)
-"""All data migrations: first those of the Raft groups' databases, then those of each node's local files."""
+MIGRATIONS = tuple(migration.description for migration in catalogue.MIGRATIONS)

@@ -67,8 +67,6 @@ def read_node_files(files: Files, paths: Paths, places: Places) -> NodeFiles:
         paths.last_settings,
     )
     required = (paths.keyring, *(paths.identity / name for name in (AUTHORITY_FILE, NODE_FILE, IDENTITY_FILE)))
-    migrations = files.list(paths.migrations) if files.exists(paths.migrations) else []
-    data = (paths.recovery, *(paths.migrations / name for name in migrations if name.endswith(".json")))
     neighbors = {}
     for name in _NEIGHBORS:
         with suppress(OSError):  # the owner may have moved it, or closed it to the daemon
@@ -77,7 +75,7 @@ def read_node_files(files: Files, paths: Paths, places: Places) -> NodeFiles:
         identity={path.name: files.read(path) for path in (*filter(files.exists, optional), *required)},
         data={
             str(path.relative_to(paths.data)): files.read(path)
-            for path in (*filter(files.exists, data), paths.data_marker)
+            for path in (*filter(files.exists, [paths.recovery]), paths.data_marker)
         },
         neighbors=neighbors,
         places=places,

@@ -9,8 +9,6 @@ from collections.abc import Container, Iterator
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, SafetyRefused
-from dwd.features.upgrade.offline.catalogue import OFFLINE
-from dwd.features.upgrade.offline.history import MigrationHistory
 from dwd.net.pki import identity
 from dwd.node.config.check import check
 from dwd.node.config.faults import Fault
@@ -68,6 +66,5 @@ def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]
         return
     try:
         check_owner(files, paths, cluster=node_identity.cluster_id, node=node_identity.node_id)
-        MigrationHistory(files, paths.migrations).require_known(OFFLINE)
     except DwError as error:
         yield Fault(path="node.data_dir", message=error.message, hint=error.hint)

@@ -1,1 +1,1 @@
-"""Upgrades this node: activates installed releases (slots), tests them on its data, and runs offline migrations."""
+"""Upgrades this node: activates installed releases (slots), and tests them on its data."""

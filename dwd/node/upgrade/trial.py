@@ -1,8 +1,7 @@
 """`dwd trial`: checks whether this binary can open a node's data. It uses copies, so the daemon can keep running.
 
 It opens every replica, recovers the log, and applies the committed entries. It opens each device's index, and reads
-some fragments through it. Then it rehearses the offline migrations. Data that is too large to copy is checked read-only
-in place, and the result says so.
+some fragments through it. Data that is too large to copy is checked read-only in place, and the result says so.
 """
 
 from __future__ import annotations
@@ -20,7 +19,6 @@ from dwd.blocks.devices.marker import MARKER, read_marker
 from dwd.blocks.devices.volumes.fragment import decode_head
 from dwd.blocks.devices.volumes.index import FragmentIndex, IndexDamaged
 from dwd.blocks.devices.volumes.recovery import decode_first_sequence, volume_name
-from dwd.features.upgrade.offline.images import TOO_LARGE, Images, open_image_directory
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
@@ -31,9 +29,8 @@ from dwd.net.keys.keyring import decrypt_keyring
 from dwd.net.pki import identity as identities
 from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
-from dwd.node.data_dir import data_marker
 from dwd.node.data_dir.paths import check_owner, paths_of
-from dwd.node.upgrade.offline import list_migratable_stores, make_migrator
+from dwd.node.upgrade.images import TOO_LARGE, Images, open_image_directory
 from dwd.raft.core.types import EntryKind
 from dwd.raft.log.bounds import SEGMENT_BYTES
 from dwd.raft.log.startup import open_log
@@ -69,7 +66,6 @@ class Trial:
         self._files = files
         self._clock = clock
         self._rng = rng
-        self._migrator = make_migrator(settings, files, clock, by="trial")
         self._result = TrialResult()
 
     def run(self) -> TrialResult:
@@ -78,15 +74,14 @@ class Trial:
         owner = identities.load(paths.identity, clock=self._clock)
         with self._record_faults("node.identity_dir", "the keyring"):
             decrypt_keyring(owner.sealing, files.read(paths.keyring))
-        version = None
+        has_data = False
         with self._record_faults(_DATA):
             if files.exists(paths.data) and check_owner(files, paths, cluster=owner.cluster_id, node=owner.node_id):
-                self._migrator.history.require_known(self._migrator.catalogue)
                 Epochs(files, paths.recovery, self._clock).require_unfenced()
-                version = data_marker.read_marker(files, paths.data_marker).version
+                has_data = True
             else:
                 self._result.notes.append(f"{paths.data} contains no data yet")
-        if version is not None:
+        if has_data:
             # Each part gets the whole budget for copies, and gives it back.
             with open_image_directory(paths.working_copies_dir) as images:
                 self._test_groups(images, owner.cluster_id)
@@ -94,11 +89,6 @@ class Trial:
                 for number, device in enumerate(self._settings.devices):
                     with self._record_faults(f"device[{number}].path", str(device.path)):
                         self._test_device(images, number, device.path, owner.cluster_id)
-            with open_image_directory(paths.working_copies_dir) as images:
-                for run in self._migrator.dry_run(list_migratable_stores(self._settings), version, images):
-                    with self._record_faults(_DATA, str(run.migration)):
-                        if run.error is not None:
-                            raise run.error
         return self._result
 
     def _test_groups(self, images: Images, cluster: ClusterId) -> None:

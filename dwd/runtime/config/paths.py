@@ -31,8 +31,7 @@ data_dir/      node.json           the cluster and node that own this data, and 
                                    (dwd.api.admin.emergency_operators)
                set-aside/          the replicas that `dwd rejoin` took out of use (dwd.node.set_aside)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
-               migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
-               images/             working copies for trials and dry runs (dwd.features.upgrade.offline.images)
+               images/             working copies for trials (dwd.node.upgrade.images)
                ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
                log/ groups/ snapshots/
                heal.sqlite         the log of this node's block repairs (dwd.node.blocks.healing)
@@ -125,10 +124,6 @@ class Paths:
     @property
     def sql(self) -> Path:
         return self.data / "sql"
-
-    @property
-    def migrations(self) -> Path:
-        return self.data / "migrations"
 
     @property
     def working_copies_dir(self) -> Path:

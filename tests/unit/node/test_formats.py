@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -15,12 +14,7 @@ from typer.testing import CliRunner
 
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, NodeId, parse_hex_id
-from dwd.base.migrations import Scope
 from dwd.base.releases import SERIES, THIS, THIS_SERIES, Series
-from dwd.blocks.devices.volumes import index
-from dwd.features.metrics import archive
-from dwd.features.upgrade.offline.catalogue import OFFLINE
-from dwd.features.upgrade.offline.definitions import Catalogue
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.node.cli import app
 from dwd.node.config.load import load
@@ -31,11 +25,9 @@ from dwd.node.data_dir.paths import lock_data_dir, paths_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.golden.nodes import RELEASES, unpack
-from tests.support.features.offline_samples import ENDS, NOW, dump, run
 
 FIRST = SERIES[0]
-RELEASED_CHECKSUMS = {1001: "460dd366769eb2748f318f4ac5bc9943eefc742fec5c39ea40f2bb2f2ea985d9"}
-"""A migration that is here has been given to somebody. Never change its line."""
+NOW = THIS_SERIES.version
 
 
 class Golden:
@@ -49,7 +41,6 @@ class Golden:
             "[sql]  # for Grafana\nidle_minutes = 5\n"
         )
         self.paths = paths_of(load(self.config, {}))
-        self.index = root / "data" / "devices" / "d0" / "index.sqlite"
         self.marker = read_marker(OsFiles(), self.paths.data_marker)
 
     def dwd(self, *arguments: str, code: int = 0) -> Any:
@@ -95,13 +86,6 @@ def unknown_command(_encoded: bytes) -> None:
     raise VersionRefused("meta.unknown_kind", "this daemon does not support this type of command")
 
 
-def with_ends(monkeypatch: pytest.MonkeyPatch, **changes: Any) -> None:
-    """Makes this a binary that brings a new format of the index."""
-    monkeypatch.setattr(
-        "dwd.node.upgrade.offline.OFFLINE", Catalogue((*OFFLINE.migrations, replace(ENDS, version=NOW, **changes)))
-    )
-
-
 def test_about_tells_the_series_and_every_format(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gc.freeze", lambda: None)
     told = json.loads(CliRunner().invoke(app, ["about", "--json"]).stdout)
@@ -117,12 +101,6 @@ def test_table_of_formats_names_every_module_that_declares_one() -> None:
     root, declares = Path(formats.__file__).parents[2], re.compile(r"^(FORMAT|SCHEMA)(_VERSION)? = [b\d]", re.MULTILINE)
     listed = {Path(str(one.__file__)) for one in vars(formats).values() if isinstance(one, ModuleType)}
     assert {path for path in root.glob("dwd/**/*.py") if declares.search(path.read_text())} <= listed
-
-
-def test_released_migrations_are_as_they_were_and_lead_to_formats_that_are_read() -> None:
-    assert {one.number: one.checksum for one in OFFLINE.descriptions} == RELEASED_CHECKSUMS
-    for scope, read in ((Scope.DEVICE_INDEX, index.FORMATS), (Scope.ARCHIVE, archive.FORMATS)):
-        assert read[1:] == tuple(one.format for one in OFFLINE.list_for_scope(scope))
 
 
 def test_trial_opens_everything_and_changes_nothing_when_a_release_left_it(golden: Golden) -> None:
@@ -168,40 +146,21 @@ def test_examination_tells_the_series_and_goes_on_to_the_trial(golden: Golden, m
 def test_trial_says_what_it_left_out_when_the_data_is_too_large(
     golden: Golden, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("dwd.features.upgrade.offline.images.COPY_BYTES_MAX", 0)
+    monkeypatch.setattr("dwd.node.upgrade.images.COPY_BYTES_MAX", 0)
     monkeypatch.setattr("dwd.runtime.portable._FICLONE", 0)
     assert sum("was not fully tested" in note for note in golden.dwd("trial")["notes"]) == 5
     monkeypatch.setattr("dwd.meta.store.database.SCHEMA_VERSION", 0)
     assert len(golden.dwd("trial", code=2)["faults"]) == 3
 
 
-def test_trial_finds_a_migration_that_would_fail_after_finalising(
-    golden: Golden, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    with_ends(monkeypatch, forward=replace(ENDS.forward, batches=None))
-    (fault,) = golden.dwd("trial", code=2)["faults"]
-    assert re.search(r"verification of .* failed", fault["message"])
-
-
-def test_migrate_follows_the_active_version_both_ways(golden: Golden, monkeypatch: pytest.MonkeyPatch) -> None:
-    with_ends(monkeypatch)
-    golden.reach(FIRST.version)
+def test_migrate_renames_settings_and_keeps_the_rest_of_the_file(golden: Golden) -> None:
     golden.config.chmod(0o640)
-    text, rows = golden.config.read_text(), dump(golden.index)
+    text = golden.config.read_text()
     assert [one["path"] for one in golden.dwd("check-config")["warnings"]] == ["sql"]
-    assert [one["migration"]["number"] for one in golden.dwd("migrate", "--dry-run")["runs"]] == [1001, ENDS.number]
-    assert (golden.dwd("migrate")["runs"], golden.config.read_text(), dump(golden.index)) == ([], text, rows)
-    golden.reach(NOW)
-    daemon = golden.claim()
-    done = golden.dwd("migrate")
-    daemon.release()
-    assert ([row["number"] for row in done["applied"]], "the daemon is running" in done["notes"][0]) == ([1001], True)
-    assert [row["number"] for row in golden.dwd("migrate")["applied"]] == [1001, ENDS.number]
+    assert (golden.dwd("migrate", "--dry-run")["renamed"], golden.config.read_text()) == ({"sql": "postgres"}, text)
+    assert golden.dwd("migrate")["renamed"] == {"sql": "postgres"}
     assert golden.config.read_text() == text.replace("[sql]", "[postgres]")
-    assert (golden.config.stat().st_mode & 0o777, run(golden.index, "PRAGMA user_version")) == (0o640, [(3,)])
-    assert [fault["path"] for fault in golden.dwd("check-config", code=2)["faults"]] == ["node.data_dir"]
-    golden.reach(FIRST.version)
-    assert (golden.dwd("migrate")["applied"], golden.config.read_text(), dump(golden.index)) == ([], text, rows)
+    assert (golden.config.stat().st_mode & 0o777, golden.dwd("migrate")["renamed"]) == (0o640, {})
 
 
 def test_marker_has_the_first_format_only_while_the_first_series_can_run(golden: Golden) -> None:
@@ -219,9 +178,8 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
         "series": "9.0",
     }
     golden.paths.data_marker.write_text(json.dumps(later))
-    for attempt in (golden.claim, lambda: golden.dwd("migrate")):
-        with pytest.raises(VersionRefused, match=r"is finalized at dwd 9\.0 .*release\.finalized"):
-            attempt()
+    with pytest.raises(VersionRefused, match=r"is finalized at dwd 9\.0 .*release\.finalized"):
+        golden.claim()
     for command in ("trial", "check-config", "examine"):
         (fault,) = golden.dwd(command, code=2)["faults"]
         assert "run dwd 9.0" in fault["hint"]
@@ -230,7 +188,7 @@ def test_data_is_refused_when_it_is_finalised_at_a_later_series(golden: Golden) 
 def test_data_opens_when_it_is_two_series_behind(golden: Golden) -> None:
     golden.reach(FIRST.version)
     golden.claim().release()
-    assert golden.dwd("migrate")["version"] == FIRST.version
+    assert read_marker(OsFiles(), golden.paths.data_marker).version == FIRST.version
 
 
 def test_gate_says_how_it_opens_when_a_feature_is_used_too_early() -> None:

@@ -47,11 +47,7 @@ from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
 from dwd.runtime.wal_index import create_wal_index, require_shared_mappings
 
-FORMATS = (2,)
-"""The index format versions that this release can open.
-
-A new index uses the first one. Offline migrations upgrade it (`dwd.features.upgrade.offline`).
-"""
+FORMAT = 2
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """The maximum number of rows per transaction. Readers are blocked while one runs."""
@@ -425,12 +421,12 @@ class FragmentIndex:
         install_checkpoint_hook(self._db)
         version = next(iter(self._db.execute("PRAGMA user_version").fetchone() or (0,)))
         application = next(iter(self._db.execute("PRAGMA application_id").fetchone() or (0,)))
-        if version not in FORMATS or application != APPLICATION_ID:
+        if version != FORMAT or application != APPLICATION_ID:
             if self._db.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone() is not None:
                 raise IndexDamaged("blocks.index_damaged", f"fragment index has format {version} and will be rebuilt")
             with self._transaction():
                 self._db.execute(_SCHEMA)
-                self._db.pragma("user_version", FORMATS[0])
+                self._db.pragma("user_version", FORMAT)
                 self._db.execute(f"PRAGMA application_id = {APPLICATION_ID}")
         row = self._db.execute("SELECT journal FROM checkpoint").fetchone()
         if row is not None and row[0] != self._journal:

@@ -19,7 +19,6 @@ from dwd.api.admin.rpc.jobs import job_info
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.base.errors import Busy, DeadlineExceeded, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
-from dwd.base.migrations import Description
 from dwd.base.releases import Release, series_for_active_version
 from dwd.base.units import natural_sort_key
 from dwd.base.version import VERSION
@@ -30,8 +29,7 @@ from dwd.features.upgrade.core.status import Waits, describe_rollback, find_upgr
 from dwd.features.upgrade.core.status import upgrade_status as status_of
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, NodeUpgrade, Phase, Upgrade
 from dwd.features.upgrade.migrations.engine import MigrationEngine
-from dwd.features.upgrade.migrations.status import MigrationStatus, State
-from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.features.upgrade.migrations.status import MigrationStatus
 from dwd.features.upgrade.rollback import UNCHECKED, describe_rollback_obstacle
 from dwd.features.upgrade.store import UpgradeStore
 from dwd.features.upgrade.wiring import upgrade_service
@@ -40,7 +38,6 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2, upgrades_pb2_grpc
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 
-ON_EACH_NODE = "on each node"
 Context = grpc.aio.ServicerContext[Any, Any]
 A = TypeVar("A")
 
@@ -98,16 +95,8 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
 
 
 async def list_migrations(engine: MigrationEngine, active: int) -> pb.ListMigrationsReply:
-    """Lists all migrations and their states. `active` is the data format version that the cluster currently uses.
-
-    Offline migrations are run and recorded by each node separately. Their listed state says only whether `active` is
-    high enough for them to run.
-    """
-    offline = (
-        _encode_migration(migration, State.PENDING if migration.version > active else ON_EACH_NODE)
-        for migration in engine.offline
-    )
-    migrations = [*map(_encode_migration_status, await engine.survey()), *offline]
+    """Lists all migrations and their states. `active` is the cluster's active version."""
+    migrations = map(_encode_migration_status, await engine.survey())
     return pb.ListMigrationsReply(release=VERSION, active_version=active, migrations=migrations)
 
 
@@ -122,7 +111,8 @@ async def run_migration_dry_run(engine: MigrationEngine) -> pb.MigrationRehearsa
     )
 
 
-def _encode_migration(migration: Description, state: str) -> pb.MigrationInfo:
+def _encode_migration_status(status: MigrationStatus) -> pb.MigrationInfo:
+    migration = status.description
     return pb.MigrationInfo(
         number=migration.number,
         name=migration.name,
@@ -131,16 +121,15 @@ def _encode_migration(migration: Description, state: str) -> pb.MigrationInfo:
         version=migration.version,
         checksum=migration.checksum,
         irreversible=migration.irreversible,
-        state=state,
+        state=status.state,
+        groups=status.groups,
+        groups_done=status.groups_done,
+        rows_done=status.rows_walked,
+        rows_left=status.rows_left,
+        by=status.by,
+        started_unix_ms=status.started_unix_ms,
+        seconds=status.duration_ms / 1000,
     )
-
-
-def _encode_migration_status(status: MigrationStatus) -> pb.MigrationInfo:
-    info = _encode_migration(status.description, status.state)
-    info.groups, info.groups_done = status.groups, status.groups_done
-    info.rows_done, info.rows_left = status.rows_walked, status.rows_left
-    info.by, info.started_unix_ms, info.seconds = status.by, status.started_unix_ms, status.duration_ms / 1000
-    return info
 
 
 async def read_upgrade_status(context: FeatureContext, number: int) -> pb.UpgradeStatus:
@@ -178,9 +167,7 @@ async def read_upgrade_status(context: FeatureContext, number: int) -> pb.Upgrad
         )
         reply.upgrade.CopyFrom(upgrade_info(shown))
         if shown is newest:
-            reply.way_back = describe_rollback(
-                shown, active, (*(migration.description for migration in MIGRATIONS), *OFFLINE.descriptions)
-            )
+            reply.way_back = describe_rollback(shown, active, [migration.description for migration in MIGRATIONS])
         if reply.way_back.startswith("open"):
             reply.way_back = UNCHECKED if stale else await describe_rollback_obstacle(context.jobs) or reply.way_back
         reply.passages.extend(map(_encode_node_upgrade, node_upgrades))

@@ -9,14 +9,14 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, LogIndex
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.migrations import Description, Scope, checksum_changed_error
+from dwd.base.migrations import checksum_changed_error
 from dwd.features.upgrade.migrations.ports import LONG_SECONDS, MigratingMeta, MigratingNodes, NodeVersions
 from dwd.features.upgrade.migrations.status import DryRun, MigrationStatus, applies_to_group, migration_status
 from dwd.meta.core.command_versions import TOO_EARLY
@@ -64,22 +64,10 @@ It is also called with 0 before each proposal, and must check the job's lease.
 
 
 class MigrationEngine:
-    """Runs migrations without keeping any state. Its coroutines raise whatever queries and proposals raise.
+    """Runs migrations without keeping any state. Its coroutines raise whatever queries and proposals raise."""
 
-    `offline` are the migrations that each node runs by itself on its local files, once their version is active.
-    """
-
-    def __init__(
-        self,
-        *,
-        meta: MigratingMeta,
-        nodes: MigratingNodes,
-        clock: Clock,
-        offline: Sequence[Description] = (),
-        known: Versions = KNOWN,
-    ) -> None:
+    def __init__(self, *, meta: MigratingMeta, nodes: MigratingNodes, clock: Clock, known: Versions = KNOWN) -> None:
         self._meta, self._nodes, self._clock, self._known = meta, nodes, clock, known
-        self.offline = tuple(offline)
         self.newest = known.newest
 
     async def read_migration_histories(self) -> dict[GroupId, Ledger]:
@@ -156,13 +144,13 @@ class MigrationEngine:
         ledgers = (await self.read_migration_histories()).values()
         highest = max(ledger.version for ledger in ledgers)
         begun = [step.description for step in self._known.migrations if any(g.row(step.number) for g in ledgers)]
-        begun = [step for step in (*begun, *self.offline) if version < step.version <= highest]
+        begun = [step for step in begun if version < step.version <= highest]
         if irreversible := [f"{step} cannot be reverted: {step.irreversible}" for step in begun if step.irreversible]:
             hint = "stay on this release, or restore a backup from before the upgrade into a new cluster"
             raise SafetyRefused(commands.IRREVERSIBLE, "; ".join(irreversible), hint=hint)
         return (
             f"lower the active version to {version}; data that only later versions store is lost",
-            *map(_describe_revert, reversed(begun)),
+            *(f"revert {step}" for step in reversed(begun)),
             "truncate the Raft logs of all groups, which requires every node to be up",
         )
 
@@ -308,19 +296,6 @@ class MigrationEngine:
 def estimate_migration_seconds(rows: int, rows_per_second: int) -> float:
     """Returns the seconds needed to migrate and verify `rows` rows at the given rate."""
     return rows * (1 + 1 / LOOKS_A_ROW) / rows_per_second
-
-
-def _describe_revert(migration: Description) -> str:
-    """Describes how a migration is reverted.
-
-    Settings need a manual step: no daemon writes its settings file, and the earlier release rejects the new names.
-    """
-    if Scope.CONFIGURATION in migration.scopes:
-        return (
-            f"revert {migration} manually: on nodes where `dwd migrate` applied it, run that command again after "
-            "the version is lowered"
-        )
-    return f"revert {migration}"
 
 
 def _lacks_version(reply: NodeVersions | DwError, version: int) -> bool:

@@ -72,7 +72,7 @@ class Migration:
         walks = [walk for walk in (self.walk, self.walk_back) if walk is not None]
         if bool(self.irreversible) == bool(self.backward or self.walk_back):
             raise InvariantViolation(f"migration {self.number} needs a rollback, or a reason why it is irreversible")
-        if not self.scopes or not set(self.scopes) <= set(GROUP_SCOPES):
+        if not self.scopes:
             raise InvariantViolation(f"migration {self.number} must specify the group types it applies to")
         if (self.walk_back and not self.walk) or any(walk.change.count(ROWS) != 1 or not walk.key for walk in walks):
             raise InvariantViolation(f"a walk of migration {self.number} lacks its key, its forward or {ROWS}")

@@ -484,16 +484,14 @@ class MigrationInfo(_message.Message):
     number: _builtins.int
     name: _builtins.str
     kind: _builtins.str
-    """One of "command", "online" or "offline"."""
+    """Either "command" or "online"."""
     version: _builtins.int
     """The active version that introduces the migration."""
     checksum: _builtins.str
     irreversible: _builtins.str
     """The reason why the migration cannot be rolled back. Empty if it can."""
     state: _builtins.str
-    """One of "pending", "running", "going back", "applied", "changed" (its checksum differs) or "on each node" (each node
-    keeps its own record).
-    """
+    """One of "pending", "running", "going back", "applied" or "changed" (its checksum differs)."""
     groups: _builtins.int
     groups_done: _builtins.int
     rows_done: _builtins.int

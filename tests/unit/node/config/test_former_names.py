@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.releases import SERIES
-from dwd.features.upgrade.offline.catalogue import OFFLINE
+from dwd.node.config.former_names import RENAMED
 from dwd.node.config.load import load, load_with_former_names, sections_of
 from dwd.node.config.settings import Settings
 
@@ -36,16 +33,6 @@ def test_former_names_work_in_the_file_and_in_the_environment(path: Path) -> Non
     }
 
 
-def test_former_name_works_when_it_was_replaced_in_the_first_series(
-    path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    oldest = [replace(renaming, version=SERIES[0].version) for renaming in OFFLINE.renamings]
-    monkeypatch.setattr("dwd.node.config.former_names.OFFLINE", SimpleNamespace(renamings=oldest))
-    settings, former = load_with_former_names(path, {"DWD_SQL_IDLE_MINUTES": "7"})
-    assert (settings.postgres.enabled, settings.postgres.idle_minutes) == (True, 7)
-    assert former[0].fault.message == "was renamed to postgres in dwd 1.0"
-
-
 def test_settings_are_refused_when_they_have_both_names(path: Path) -> None:
     with pytest.raises(InvalidArgument, match=r"DWD_SQL_ENABLED: .* both are set"):
         load(None, {"DWD_SQL_ENABLED": "true", "DWD_POSTGRES_ENABLED": "false"})
@@ -57,4 +44,4 @@ def test_settings_are_refused_when_they_have_both_names(path: Path) -> None:
 def test_no_former_name_is_in_use_again() -> None:
     sections = sections_of(Settings)
     names = {*sections, *(f"{name}.{key}" for name, model in sections.items() for key in model.model_fields)}
-    assert not names & {former for renaming in OFFLINE.renamings for former, _ in renaming.names}
+    assert not names & RENAMED.keys()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any
 
@@ -12,7 +11,7 @@ import pytest
 from dwd.base import gates
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
-from dwd.base.migrations import CHECKSUM_CHANGED, Kind, Scope
+from dwd.base.migrations import CHECKSUM_CHANGED
 from dwd.base.releases import THIS, series_for_active_version
 from dwd.features.upgrade.core.stored_defaults import FORMER_DEFAULTS, find_stored_defaults
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase
@@ -239,11 +238,9 @@ async def test_job_waits_for_a_split_that_is_under_way() -> None:
     assert (await world.cluster.over(job)).state is JobState.DONE
 
 
-@pytest.mark.parametrize("offline", [False, True])
 @virtually
-async def test_plan_warns_and_the_way_back_is_refused_after_an_irreversible_migration(offline: bool) -> None:
-    of_nodes = replace(FINAL.description, kind=Kind.OFFLINE, scopes=(Scope.ARCHIVE,))
-    world = started(offline=(of_nodes,)) if offline else started(FINAL)
+async def test_plan_warns_and_the_way_back_is_refused_after_an_irreversible_migration() -> None:
+    world = started(FINAL)
     assert FINAL.irreversible in (await planned(world)).warnings[0]
     way_back = await planned(world, BACK)
     await ended(world)
@@ -251,15 +248,6 @@ async def test_plan_warns_and_the_way_back_is_refused_after_an_irreversible_migr
         await planned(world, BACK)
     assert (await world.cluster.over(world.cluster.create(BACK, {}, way_back))).error_code == IRREVERSIBLE
     assert world.versions() == {NEXT}
-
-
-@virtually
-async def test_way_back_leaves_the_settings_file_to_the_operator_and_says_so() -> None:
-    renaming = replace(FINAL.description, kind=Kind.OFFLINE, scopes=(Scope.CONFIGURATION,), irreversible="")
-    world = started(offline=(renaming,), objects=0)
-    await ended(world)
-    (line,) = [one for one in (await planned(world, BACK)).lines if renaming.name in one]
-    assert "`dwd migrate`" in line
 
 
 @pytest.mark.parametrize(

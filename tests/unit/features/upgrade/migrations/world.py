@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 from unittest.mock import AsyncMock
@@ -10,7 +10,6 @@ from unittest.mock import AsyncMock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, ClusterId, GroupId, LogIndex, NodeId
 from dwd.base.json_form import from_json, to_json
-from dwd.base.migrations import Description
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.values import UPGRADES, Method, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.finalize import FinalizeKind
@@ -46,7 +45,6 @@ class World:
     version: int = NEWEST
     """The active version that the groups begin with."""
     phase: Phase | None = Phase.UPGRADED
-    offline: Sequence[Description] = ()
     answers: dict[int, DwError | NodeVersions] = field(default_factory=dict)
     """Of the nodes that do not answer as the others do."""
     fault: str = ""
@@ -98,7 +96,7 @@ class World:
 
     def engine(self, node: JobNode | None = None) -> MigrationEngine:
         node = node or self.cluster.nodes[NodeId(1)]
-        return MigrationEngine(meta=_Meta(node), nodes=self, clock=node.clock, offline=self.offline, known=self.known)
+        return MigrationEngine(meta=_Meta(node), nodes=self, clock=node.clock, known=self.known)
 
     def kinds(self, node: JobNode) -> tuple[JobKind, JobKind]:
         store = UpgradeStore(node, node.clock)

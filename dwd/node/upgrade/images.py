@@ -1,4 +1,4 @@
-"""Takes snapshots (images) of a node's files, so that a new release or a migration can be tested while the daemon runs.
+"""Takes snapshots (images) of a node's files, so that a new release can be tested while the daemon runs.
 
 An image shares the blocks of the original where the file system supports that (XFS, Btrfs, ZFS, bcachefs). Elsewhere it
 is a full copy, and the total size of all copies is limited. Nothing here writes to an original.
@@ -84,11 +84,11 @@ class Images:
 
 
 @contextmanager
-def open_image_directory(directory: Path, *, patient: bool = False) -> Iterator[Images]:
+def open_image_directory(directory: Path) -> Iterator[Images]:
     """Yields an `Images` whose file snapshots stay in `directory` until the block ends.
 
-    First removes any snapshots that a killed process left. With `patient`, copies are limited only by free space, and
-    not by COPY_BYTES_MAX. Raises Busy while another process uses the directory, and StorageFailed.
+    First removes any snapshots that a killed process left.
+    Raises Busy while another process uses the directory, and StorageFailed.
     """
     with ExitStack() as stack:
         with _translate_errors(directory):
@@ -97,13 +97,13 @@ def open_image_directory(directory: Path, *, patient: bool = False) -> Iterator[
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError as error:
-                raise Busy("image.in_use", "another trial or dry run is in progress", hint="try again") from error
+                raise Busy("image.in_use", "another trial is in progress", hint="try again") from error
             taken = directory / _TAKEN
             shutil.rmtree(taken, ignore_errors=True)
             taken.mkdir()
             stack.callback(shutil.rmtree, taken, ignore_errors=True)
             room = int(shutil.disk_usage(taken).free * FREE_SHARE)
-        yield Images(taken, room if patient else min(room, COPY_BYTES_MAX))
+        yield Images(taken, min(room, COPY_BYTES_MAX))
 
 
 def remove_stale_images(directory: Path) -> None:

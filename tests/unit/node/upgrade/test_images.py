@@ -13,9 +13,13 @@ import apsw
 import pytest
 
 from dwd.base.errors import Busy, NoSpace
-from dwd.features.upgrade.offline import images as module
-from dwd.features.upgrade.offline.images import Images, open_image_directory, remove_stale_images
-from tests.support.features.offline_samples import run
+from dwd.node.upgrade import images as module
+from dwd.node.upgrade.images import Images, open_image_directory, remove_stale_images
+
+
+def run(path, sql, *values):
+    with closing(apsw.Connection(str(path))) as db:
+        return db.execute(sql, values).fetchall()
 
 
 def test_image_is_whole_when_the_daemon_writes_and_checkpoints_meanwhile(
@@ -55,9 +59,6 @@ def test_budget_binds_copies_but_not_shared_blocks(tmp_path: Path, monkeypatch: 
             images.snapshot_file(original, "b")
         monkeypatch.setattr(fcntl, "ioctl", share)
         assert images.snapshot_file(original, "c").read_bytes() == b"123456"
-    monkeypatch.setattr(fcntl, "ioctl", cannot_share)
-    with open_image_directory(tmp_path / "images", patient=True) as images:
-        assert images.snapshot_file(original, "a").read_bytes() == images.snapshot_file(original, "b").read_bytes()
 
 
 def test_images_go_when_their_maker_ends_or_was_killed(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument
-from dwd.features.upgrade.offline.settings_text import rename_toml_keys
+from dwd.node.config.settings_text import rename_toml_keys
 
 NAMES = (("sql", "postgres"), ("tls.sql_key", "tls.postgres_key"))
 

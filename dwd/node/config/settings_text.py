@@ -3,14 +3,26 @@
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF8
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.toml_text import parse_toml
+from dwd.base.user_files import decode
+from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import rewrite
 
 OCCURRENCES_MAX = 1_000
 _PROBE = "dwd_renaming_probe"
+
+
+def rename_keys_in_file(path: Path, names: Iterable[tuple[str, str]]) -> None:
+    """Rewrites the file, and keeps its owner and mode. Raises StorageFailed, and the errors of `rename_toml_keys`."""
+    content = OsFiles().read(path)
+    text = rename_toml_keys(decode(content), names)
+    rewrite(path, text.encode("utf-8-sig" if content.startswith(BOM_UTF8) else "utf-8"))
 
 
 def rename_toml_keys(text: str, names: Iterable[tuple[str, str]]) -> str:
