@@ -16,6 +16,7 @@ from dwctl.migration.source import Source
 from dwctl.users import iter_users
 from dwd.base.errors import DwError
 from dwd.base.formats.minio_policies import describe_stricter_access, is_same_policy
+from dwd.base.seen import ANYTHING
 from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
@@ -180,7 +181,7 @@ class BucketPlanner:
             remedy = "remove the Deny, or move to a store from `dwd quickstart --as-minio`"
             plan.omissions.append(f"bucket {name}: the exemption of users from its policy's Deny; {remedy}")
         request = client.configuration_pb.SetBucketPolicyRequest(
-            bucket=name, document=translated.document, allow_public=checked.public
+            bucket=name, document=translated.document, allow_public=checked.public, seen_block_sha256=ANYTHING
         )
         plan.add("bucket setting", client.configuration.SetBucketPolicy, request)
 

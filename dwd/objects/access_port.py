@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import Protocol
 
 from dwd.base.frozen import frozen
+from dwd.base.seen import ANYTHING
 from dwd.objects.access.acl import Acl, AclSpec
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import Decision
+from dwd.objects.access.decide import Decision, ObjectRules
 from dwd.objects.access.facts import NOTHING_SAID, Said
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.public import PublicAccessBlock
@@ -22,11 +24,46 @@ class OwnedAcl:
     acl: Acl
 
 
+@frozen
+class KeyRules:
+    """The owners and ACLs of those versions of one key that are not private to the bucket's owner."""
+
+    key: str
+    latest: ObjectRules | None = None
+    earlier: tuple[ObjectRules, ...] = ()
+
+
+@frozen
+class PolicyEdit:
+    """An operator's change of a bucket policy. The message SetBucketPolicyRequest describes the fields."""
+
+    document: bytes
+    seen: str
+    allow_public: bool = False
+    seen_block: str = ""
+    keep_block: bool = False
+
+
 class AccessControl(Protocol):
     """Manages policies, ACLs, object ownership and public access blocks.
 
     Every method may raise NotFound objects.no_such_bucket, PermissionDenied, and the common errors of `Objects`.
+    Those that take `seen` raise as `dwd.base.seen.require_seen` does.
     """
+
+    async def hash_settings(self, bucket: str, *, deadline: float) -> dict[str, str]:
+        """Returns `hash_access_settings` for a bucket, without an access check.
+
+        Call it before reading the settings, so that a concurrent change makes the digests too old, and never too new.
+        """
+        ...
+
+    def iter_object_rules(self, bucket: str, after: str = "") -> AsyncIterator[KeyRules]:
+        """Yields the owners and ACLs of each key after `after`, without an access check, unless ACLs are disabled.
+
+        Raises Conflict geo.bucket_elsewhere or Unavailable unless this region has all of the bucket's objects.
+        """
+        ...
 
     async def policy(self, caller: Caller, bucket: str, *, deadline: float) -> bytes:
         """Returns the bucket policy verbatim. Raises NotFound objects.no_policy."""
@@ -42,6 +79,10 @@ class AccessControl(Protocol):
         """
         ...
 
+    async def edit_policy(self, caller: Caller, bucket: str, edit: PolicyEdit, *, deadline: float) -> None:
+        """Replaces or removes the policy, and lets the public access block follow. Raises as `set_policy` does."""
+        ...
+
     async def remove_policy(self, caller: Caller, bucket: str, *, deadline: float) -> None: ...
 
     async def is_open(self, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -50,7 +91,9 @@ class AccessControl(Protocol):
 
     async def bucket_acl(self, caller: Caller, bucket: str, *, deadline: float) -> OwnedAcl: ...
 
-    async def set_bucket_acl(self, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
+    async def set_bucket_acl(
+        self, caller: Caller, bucket: str, wish: AclSpec, *, seen: str = ANYTHING, deadline: float
+    ) -> None:
         """Replaces the bucket's ACL with the one that `wish` specifies.
 
         Raises InvalidArgument objects.acl_not_supported, objects.no_such_grantee, objects.no_such_address or
@@ -74,7 +117,9 @@ class AccessControl(Protocol):
         """Returns the object ownership setting. Raises NotFound objects.no_ownership."""
         ...
 
-    async def set_ownership(self, caller: Caller, bucket: str, ownership: Ownership | None, *, deadline: float) -> None:
+    async def set_ownership(
+        self, caller: Caller, bucket: str, ownership: Ownership | None, *, seen: str = ANYTHING, deadline: float
+    ) -> None:
         """Sets object ownership. None removes the setting, so that writers own their objects.
 
         Raises InvalidArgument objects.acl_in_the_way if this would disable ACLs while the bucket's ACL is not private.
@@ -86,7 +131,7 @@ class AccessControl(Protocol):
         ...
 
     async def set_public_access_block(
-        self, caller: Caller, bucket: str, block: PublicAccessBlock | None, *, deadline: float
+        self, caller: Caller, bucket: str, block: PublicAccessBlock | None, *, seen: str = ANYTHING, deadline: float
     ) -> None:
         """Sets the public access block. None removes it, so that nothing is blocked."""
         ...

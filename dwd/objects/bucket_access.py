@@ -2,23 +2,26 @@
 
 Each of these is a separate configuration document of the bucket, which the control Raft group stores. A change is
 visible on this node when the call returns, and on other nodes once it replicates.
+
+Invariant: a public access block that was lifted for a public policy is on again once the policy is not public.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Mapping
+from contextlib import suppress
 
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
+from dwd.base.seen import ANYTHING, require_seen
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
 from dwd.objects.access.ownership import Ownership
-from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
 from dwd.objects.access.principals import ROLE
-from dwd.objects.access.public import PublicAccessBlock, is_public_policy
+from dwd.objects.access.public import NOTHING_BLOCKED, PublicAccessBlock, is_public_policy
 from dwd.objects.access.stored_format import (
     ACL,
     BLOCK,
@@ -27,10 +30,13 @@ from dwd.objects.access.stored_format import (
     REMOVED,
     encode_access_block,
     encode_acl,
+    hash_access_settings,
+    lift_policy_block,
     read_public_access_block,
+    restore_policy_block,
     stored_ownership,
 )
-from dwd.objects.access_port import OwnedAcl
+from dwd.objects.access_port import OwnedAcl, PolicyEdit
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access, require_expected_owner
 from dwd.objects.context import Context, bucket_row
@@ -38,6 +44,11 @@ from dwd.objects.documents import store_document
 from dwd.objects.grantees import is_ignored_acl, is_user, public_blocked_error, resolve_requested_acl
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.objects.values import Caller
+
+
+async def hash_settings(context: Context, bucket: str, *, deadline: float) -> dict[str, str]:
+    await context.meta.refresh_view(deadline=deadline)
+    return hash_access_settings(context.rules.documents(bucket))
 
 
 async def get_bucket_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
@@ -52,25 +63,55 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
-    parsed_policy = await read_policy_to_store(context.meta, document, bucket)
-    await _require_principals_exist(context, parsed_policy, deadline=deadline)
-    block = read_public_access_block(context.rules.documents(bucket))
-    lifted = b""
-    if block is not None and block.block_public_policy and is_public_policy(parsed_policy):
-        if not (may_unblock and await _can_unblock_public_policy(context, caller, bucket, deadline=deadline)):
-            raise public_blocked_error("policies", "BlockPublicPolicy")
-        lifted = encode_access_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
+    is_public_now = await _validate_policy(context, bucket, document, deadline=deadline)
+    documents = context.rules.documents(bucket)
+    lifts = is_public_now and (read_public_access_block(documents) or NOTHING_BLOCKED).block_public_policy
+    if lifts and not (may_unblock and await _can_unblock_public_policy(context, caller, bucket, deadline=deadline)):
+        raise public_blocked_error("policies", "BlockPublicPolicy")
     await store_document(context, bucket, POLICY, document, writer=identify_writer(caller), deadline=deadline)
-    if lifted:  # last, so that a failure never exposes the previous policy
-        await store_document(
-            context,
-            bucket,
-            BLOCK,
-            lifted,
-            replaces=b"",
-            writer=identify_writer(caller),
-            deadline=deadline,
-        )
+    if lifts:  # last, so that a failure never exposes the previous policy
+        await _replace_block(context, caller, bucket, documents, lift_policy_block(documents), deadline=deadline)
+    elif not is_public_now:
+        await _restore_block(context, caller, bucket, always=False, deadline=deadline)
+
+
+async def edit_policy(context: Context, caller: Caller, bucket: str, edit: PolicyEdit, *, deadline: float) -> None:
+    await context.meta.refresh_view(deadline=deadline)
+    await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
+    is_public_now = bool(edit.document) and await _validate_policy(context, bucket, edit.document, deadline=deadline)
+    documents, was_public = context.rules.documents(bucket), False
+    block = read_public_access_block(documents) or NOTHING_BLOCKED
+    lifts = is_public_now and edit.allow_public and (block.block_public_policy or block.restrict_public_buckets)
+    if lifts:
+        require_seen(documents.get(BLOCK, b""), edit.seen_block, f"the public access block of bucket {bucket}")
+    elif is_public_now and block.block_public_policy:
+        raise public_blocked_error("policies", "BlockPublicPolicy")
+    elif is_public_now and not (edit.allow_public or edit.keep_block):
+        hint = "name the users in the policy, or choose to make the bucket public (allow_public)"
+        raise InvalidArgument("bucket.document", "the policy makes the bucket public", hint=hint)
+    with suppress(Corrupt, InvalidArgument):  # an unreadable policy can be replaced
+        row = await bucket_row(context, bucket, deadline=deadline)
+        was_public = (await context.rules.load_rules(row)).policy_is_public
+    writer = identify_writer(caller)
+    await store_document(context, bucket, POLICY, edit.document, seen=edit.seen, writer=writer, deadline=deadline)
+    if lifts:
+        await _replace_block(context, caller, bucket, documents, lift_policy_block(documents), deadline=deadline)
+    elif not (is_public_now or edit.keep_block):
+        await _restore_block(context, caller, bucket, always=was_public, deadline=deadline)
+
+
+async def _restore_block(context: Context, caller: Caller, bucket: str, *, always: bool, deadline: float) -> None:
+    documents = context.rules.documents(bucket)
+    restored = restore_policy_block(documents, always=always)
+    await _replace_block(context, caller, bucket, documents, restored, deadline=deadline)
+
+
+async def _replace_block(
+    context: Context, caller: Caller, bucket: str, documents: Mapping[str, bytes], block: bytes, *, deadline: float
+) -> None:
+    if block != (stored := documents.get(BLOCK, b"")):
+        writer = identify_writer(caller)
+        await store_document(context, bucket, BLOCK, block, replaces=stored, writer=writer, deadline=deadline)
 
 
 async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -92,6 +133,7 @@ async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: s
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     await _require_policy_access(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
     await store_document(context, bucket, POLICY, b"", writer=identify_writer(caller), deadline=deadline)
+    await _restore_block(context, caller, bucket, always=False, deadline=deadline)
 
 
 async def is_bucket_public(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -110,21 +152,16 @@ async def get_bucket_acl(context: Context, caller: Caller, bucket: str, *, deadl
     return OwnedAcl(owner=rules.owner, acl=rules.acl)
 
 
-async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
+async def set_acl(
+    context: Context, caller: Caller, bucket: str, wish: AclSpec, *, seen: str = ANYTHING, deadline: float
+) -> None:
     row = await authorize_bucket(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
     owner, rules = row.owner, await context.rules.load_rules(row)
     if is_ignored_acl(context, bucket, rules.ownership, wish):
         return
     new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
-    private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
-    await store_document(
-        context,
-        bucket,
-        ACL,
-        b"" if private else encode_acl(new_acl),
-        writer=identify_writer(caller),
-        deadline=deadline,
-    )
+    document = b"" if new_acl == canned_acl(Canned.PRIVATE, owner, owner) else encode_acl(new_acl)
+    await store_document(context, bucket, ACL, document, seen=seen, writer=identify_writer(caller), deadline=deadline)
 
 
 async def get_ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
@@ -136,7 +173,7 @@ async def get_ownership(context: Context, caller: Caller, bucket: str, *, deadli
 
 
 async def set_ownership(
-    context: Context, caller: Caller, bucket: str, wanted: Ownership | None, *, deadline: float
+    context: Context, caller: Caller, bucket: str, wanted: Ownership | None, *, seen: str = ANYTHING, deadline: float
 ) -> None:
     await authorize_bucket(context, caller, Action.PUT_BUCKET_OWNERSHIP_CONTROLS, bucket, deadline=deadline)
     if wanted is Ownership.ENFORCED and ACL in context.rules.documents(bucket):
@@ -146,7 +183,9 @@ async def set_ownership(
             hint="make the bucket's ACL private first",
         )
     document = REMOVED if wanted is None else b"" if wanted is Ownership.ENFORCED else wanted.value.encode()
-    await store_document(context, bucket, OWNERSHIP, document, writer=identify_writer(caller), deadline=deadline)
+    await store_document(
+        context, bucket, OWNERSHIP, document, seen=seen, writer=identify_writer(caller), deadline=deadline
+    )
 
 
 async def get_public_access_block(
@@ -162,11 +201,17 @@ async def get_public_access_block(
 
 
 async def set_public_access_block(
-    context: Context, caller: Caller, bucket: str, wanted: PublicAccessBlock | None, *, deadline: float
+    context: Context,
+    caller: Caller,
+    bucket: str,
+    wanted: PublicAccessBlock | None,
+    *,
+    seen: str = ANYTHING,
+    deadline: float,
 ) -> None:
     await authorize_bucket(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     document = REMOVED if wanted is None else encode_access_block(wanted)
-    await store_document(context, bucket, BLOCK, document, writer=identify_writer(caller), deadline=deadline)
+    await store_document(context, bucket, BLOCK, document, seen=seen, writer=identify_writer(caller), deadline=deadline)
 
 
 async def _require_policy_access(
@@ -183,8 +228,9 @@ async def _require_policy_access(
         await authorize_bucket(context, caller, action, bucket, deadline=deadline)
 
 
-async def _require_principals_exist(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
-    """Raises InvalidArgument access.malformed_policy unless every listed user and role exists."""
+async def _validate_policy(context: Context, bucket: str, document: bytes, *, deadline: float) -> bool:
+    """Returns whether the policy is public. Raises InvalidArgument access.malformed_policy, also for unknown users."""
+    parsed_policy = await read_policy_to_store(context.meta, document, bucket)
     for name in parsed_policy.list_required_principals():
         is_role = name.startswith(ROLE) and context.meta.view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE))
         if not is_role and not await is_user(context, name, deadline=deadline):
@@ -194,3 +240,4 @@ async def _require_principals_exist(context: Context, parsed_policy: Policy, *, 
                 hint="specify an existing user or role",
                 principal=name,
             )
+    return is_public_policy(parsed_policy)

@@ -16,6 +16,7 @@ from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import decode_rules
 from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
+from dwd.base.seen import ANYTHING, require_seen
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import Versioning
 from dwd.base.writers import UNKNOWN, Writer
@@ -122,17 +123,24 @@ async def store_document(
     document: bytes,
     *,
     replaces: bytes | None = None,
+    seen: str = ANYTHING,
     writer: Writer = UNKNOWN,
     deadline: float,
 ) -> None:
-    """Stores the document without an access check, and waits until this node's replica of the control group has it."""
+    """Stores the document without an access check, and waits until this node's replica of the control group has it.
+
+    Raises Conflict meta.document_changed if another document is stored than `replaces` or `seen` states.
+    """
     federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
-    previous, must_read_previous = replaces, replaces is None and (has_current_request() or writer != UNKNOWN)
+    previous = replaces
+    must_read_previous = replaces is None and (has_current_request() or writer != UNKNOWN or seen != ANYTHING)
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:
             previous = replaces = await read_document(context, bucket, kind, deadline=deadline)
+            if previous != document:
+                require_seen(previous, seen, f"the {kind} of bucket {bucket}")
         change = (
             ReplicationChange(bucket=bucket, before=previous or b"", after=document)
             if kind == REPLICATION

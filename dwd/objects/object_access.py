@@ -6,21 +6,25 @@ bucket's owner.
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import lru_cache, partial
 
 from dwd.base.errors import Conflict
-from dwd.meta.core.shard.queries import HeadObject
+from dwd.base.limits import CALL_SECONDS, LIST_PAGE_MAX
+from dwd.meta.core.shard.queries import HeadObject, ListVersions
 from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules, decide_cluster_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
 from dwd.objects.access.ownership import Ownership
-from dwd.objects.access_port import OwnedAcl
+from dwd.objects.access_port import KeyRules, OwnedAcl
 from dwd.objects.authorisation import BucketAccess, add_node_facts, build_access_request, load_bucket_access
-from dwd.objects.consistency import read_at_consistency_level
-from dwd.objects.context import Context, bucket_row
-from dwd.objects.core.headers import decode_headers
+from dwd.objects.completeness import require_listable_prefix
+from dwd.objects.consistency import read_at_consistency_level, wrong_region_error
+from dwd.objects.context import Context, bucket_row, collect_yielding
+from dwd.objects.core.headers import decode_headers, decode_if_extended
 from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
 from dwd.objects.iam.generations import read_object_rules, record_generations
 from dwd.objects.new_objects import encode_access, is_owner_full_control
@@ -41,6 +45,34 @@ async def get_object_acl(
     enforced = rules.ownership is Ownership.ENFORCED
     object_rules = read_object_rules(context.meta.view, "" if enforced else decode_headers(row.headers).access, rules)
     return OwnedAcl(owner=object_rules.owner, acl=object_rules.acl)
+
+
+async def iter_object_rules(context: Context, bucket: str, after: str = "") -> AsyncIterator[KeyRules]:
+    view, clock = context.meta.view, context.clock
+    row = await bucket_row(context, bucket, deadline=clock.monotonic() + CALL_SECONDS)
+    rules = await context.rules.load_rules(row)
+    if rules.ownership is Ownership.ENFORCED:
+        return
+    if (federation := view.federation()) and not view.replication(bucket).is_full_replica(federation.own):
+        raise wrong_region_error(federation, view.replication(bucket), bucket)
+    await require_listable_prefix(context, row, "", with_versions=True, deadline=clock.monotonic() + CALL_SECONDS)
+    decode = lru_cache(LIST_PAGE_MAX)(partial(read_object_rules, view, bucket=rules))
+    query, current, has_more = ListVersions(bucket=bucket, after_key=after), KeyRules(key=""), True
+    while has_more:
+        page = await context.meta.list_versions(query, deadline=clock.monotonic() + CALL_SECONDS)
+        texts = await collect_yielding(decode_if_extended(version.headers).access for version in page.versions)
+        for version, text in zip(page.versions, texts, strict=True):
+            if version.key != current.key:
+                if current.key:
+                    yield current
+                current = KeyRules(key=version.key)
+            if text and version.latest and not version.marker:
+                current = replace(current, latest=decode(text))
+            elif text and not version.marker and decode(text) not in (current.latest, *current.earlier):
+                current = replace(current, earlier=(*current.earlier, decode(text)))
+        query, has_more = replace(query, after_key=page.next_key, after_version=page.next_version), page.truncated
+    if current.key:
+        yield current
 
 
 async def set_acl(

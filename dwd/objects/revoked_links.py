@@ -63,7 +63,10 @@ def compute_creator_id(view: ControlView, creator: str) -> str:
 
 def is_revoked(view: ControlView, signature: str, creator: str) -> bool:
     """Returns whether a presigned URL is revoked, according to this node's replica of the control group."""
-    link = link_id(signature)
+    return is_link_revoked(view, link_id(signature), creator)
+
+
+def is_link_revoked(view: ControlView, link: str, creator: str) -> bool:
     if link in _read_page(view, link) or (creator and creator in _read_page(view, creator)):
         return True
     path = f"{REVOKED_LINKS}/{link}"

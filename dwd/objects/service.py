@@ -69,7 +69,10 @@ class AccessService:
             return partial(operation, context)
 
         self.policy = bind(bucket_access.get_bucket_policy)
+        self.hash_settings = bind(bucket_access.hash_settings)
+        self.iter_object_rules = bind(object_access.iter_object_rules)
         self.set_policy = bind(bucket_access.set_policy)
+        self.edit_policy = bind(bucket_access.edit_policy)
         self.remove_policy = bind(bucket_access.remove_policy)
         self.is_open = bind(bucket_access.is_bucket_public)
         self.bucket_acl = bind(bucket_access.get_bucket_acl)

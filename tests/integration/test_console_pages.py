@@ -15,6 +15,7 @@ from dwd.api.console.pages.selection import SELECTED_MAX
 from tests.console.visitor import Seen, Visitor
 from tests.support.daemons.clients import bucket, catch_up, client_at, content
 from tests.support.daemons.harness import Cluster, until
+from tests.support.fakes.iam import policy
 
 ODD_KEYS = ("\"'><img src=x onerror=alert(1)>{{7*7}}.html", "a//b/../c", "é +%2F&x=#?\u202egnp.exe", "line\r\nend")
 
@@ -236,3 +237,32 @@ def test_nonsense_in_an_address_gets_a_typed_error(admin: Visitor, name: str) ->
         assert seen.failures, address
         assert "console.failed" not in seen.failures, address
         assert "<script>" not in seen.html
+
+
+def test_older_tab_and_older_copy_cannot_remove_a_deny(cluster: Cluster, admin: Visitor, name: str, tmp_path) -> None:
+    allow, deny = (policy((effect, "GetObject", f"{name}/*")) for effect in ("Allow", "Deny"))
+    assert admin.post("/ui/policies", action="create", name=name, document=allow).status == 200
+    seen = field(sound(admin, url("policies", name)), "seen")
+    assert admin.post(url("policies", name), action="save", document=deny, seen=seen).status == 200
+    assert "has changed" in admin.post(url("policies", name), action="save", document=allow, seen=seen).text
+    (file := tmp_path / "policy").write_text(allow)
+    assert "has changed" in cluster.dwctl("policy", "set", name, str(file), "--replaces", seen).err
+    assert cluster.dwctl("policy", "show", name).good().json["document"] == deny
+    cluster.dwctl("policy", "set", name, str(file)).good()
+    cluster.dwctl("policy", "delete", name, "--yes").good()
+
+
+def test_public_access_block_is_shown_and_comes_back(admin: Visitor, name: str) -> None:
+    address, public = url("buckets", name, "settings"), policy(("Allow", "GetObject", f"{name}/*"), Principal="*")
+
+    def save(tab: Seen, document: str, choice: str = "") -> int:
+        seen = {key: field(tab, key) for key in ("seen", "seen_block")}
+        return admin.post(address, action="policy", document=document, public=choice, **seen).status
+
+    first = sound(admin, address)
+    assert save(first, public, "allow") == 200
+    assert "only BlockPublicAcls, IgnorePublicAcls" in (second := sound(admin, address)).text
+    assert save(first, "") == 409
+    assert save(second, "") == 200
+    assert re.search(r"Public access block\s*on", (third := sound(admin, address)).text)
+    assert save(third, public) == 403

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -11,7 +11,7 @@ from dwctl.commands.objects.policy import indent_json, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import table
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.escaping import escape_invisible
 from dwd.base.exits import Exit
 
@@ -67,7 +67,7 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
         *(f"  granted    {grant.permission} to {grant.grantee}" for grant in access.granted),
     ]
     if access.policy:
-        lines += ["policy:", indent_json(access.policy)]
+        lines += [f"  sha256     {access.sha256['policy']}", "policy:", indent_json(access.policy)]
     sink.print_result(as_document(access), "\n".join(lines))
 
 
@@ -80,8 +80,7 @@ def who(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help
         for grant in reply.grants
     )
     sink.table(table("grants", ("who", *_GRANT_COLUMNS), rows), as_document(reply))
-    for note in reply.notes:
-        sink.note(f"warning: {note}")
+    _require_complete(reply.notes)
 
 
 @app.command(epilog="Example: dwctl access of ann")
@@ -96,8 +95,7 @@ def of(
         sink.note(f"  {label:<8}{', '.join(names) or 'none'}")
     rows = ((grant.bucket, *_describe_grant(grant)) for grant in reply.grants)
     sink.table(table("grants", ("bucket", *_GRANT_COLUMNS), rows), as_document(reply))
-    for note in reply.notes:
-        sink.note(f"warning: {note}")
+    _require_complete(reply.notes)
 
 
 @app.command("new-buckets", epilog="Example: dwctl access new-buckets classic")
@@ -132,6 +130,11 @@ def _read_pages(client: Client, method: Callable[..., Any], request: Any) -> Any
         reply.notes.extend([note for note in page.notes if note not in reply.notes])
     reply.next_after = ""
     return reply
+
+
+def _require_complete(notes: Sequence[str]) -> None:
+    if notes:
+        raise Conflict("access.incomplete", "; ".join(notes), hint="ask a node of release 2.0 or later")
 
 
 def _describe_grant(grant: EffectiveGrant) -> tuple[str, str, str]:

@@ -12,7 +12,7 @@ from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explana
 from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import describe_lagging_nodes
 from dwctl.commands.objects import bucket_rules, transfer
-from dwctl.commands.objects.policy import warn_of_other_meaning
+from dwctl.commands.objects.policy import ReplacesOption, warn_of_other_meaning
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output, chosen_output, confirm
 from dwctl.quotas import add_quota_command, fetch_bucket_quota, format_quota_usage
@@ -32,6 +32,15 @@ EncryptionOption = Annotated[
     str, typer.Option(help="Encrypt stored data: on or off; default: the cluster's setting (see `dwctl keyring`).")
 ]
 NamedKeyOption = Annotated[str | None, typer.Option(help="A key from `dwctl keyring list`, or empty for none.")]
+AuditOption = Annotated[
+    str,
+    typer.Option(
+        help=(
+            "Record object access in the audit log: off, writes, all, or strict (which also rejects requests "
+            "that cannot be recorded)."
+        )
+    ),
+]
 LockOption = Annotated[
     str,
     typer.Option(
@@ -142,21 +151,14 @@ def set_(
     compression: CompressionOption = "",
     encryption: EncryptionOption = "",
     named_key: NamedKeyOption = None,
-    audit: Annotated[
-        str,
-        typer.Option(
-            help=(
-                "Record object access in the audit log: off, writes, all, or strict (which also rejects requests "
-                "that cannot be recorded)."
-            )
-        ),
-    ] = "",
+    audit: AuditOption = "",
     versioning: Annotated[str, typer.Option(help="Keep old versions: enabled or suspended.")] = "",
     object_lock: LockOption = "",
     lifecycle: RulesOption = "",
     cors: RulesOption = "",
     policy: Annotated[str, typer.Option(metavar="FILE", help="The bucket policy, in JSON or YAML, or none.")] = "",
     allow_public: Annotated[bool, typer.Option("--allow-public", help="Let --policy make the bucket public.")] = False,
+    replaces: ReplacesOption = "",
     owner: Annotated[str, typer.Option(help="Give the bucket, and every right to it, to this user.")] = "",
 ) -> None:
     """Change a bucket's owner, versioning, lock, rules, policy, compression, encryption or audit level.
@@ -176,22 +178,26 @@ def set_(
             message,
             hint="pass options such as --versioning or --encryption, or pass --audit or --owner alone",
         )
+    if replaces and not policy:
+        raise InvalidArgument("dwctl.usage", "--replaces applies only to the policy", hint="pass --policy too")
     if audit or owner:
         sink.print_result(*(_set_audit_level(client, name, audit) if audit else _set_owner(client, name, owner)))
         return
     if not sets_documents:
         sink.print_result(*_set_storage_settings(client, name, compression, encryption, named_key))
         return
-    from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents
+    from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents, set_policy
 
     documents = build_documents(versioning, object_lock, files)
     documents = check_documents(client, name, documents, lock=object_lock, allow_public=allow_public)
+    if policy:
+        set_policy(client, name, documents["policy"], seen=replaces, allow_public=allow_public)
     stored, text = (
         _set_storage_settings(client, name, compression, encryption, named_key)
         if sets_storage
         else (_fetch_storage_settings(client, name), "")
     )
-    set_documents(client, name, documents, allow_public=allow_public)
+    set_documents(client, name, documents)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
     warn_of_other_meaning(client, sink, documents.get("policy", ""), name)

@@ -33,7 +33,7 @@ def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dic
     """Converts the options to S3 configuration documents, and returns the documents by kind.
 
     `files` maps a kind, such as "cors", to a file name or "none". "none" gives an empty document, which removes that
-    configuration. `set_documents` stores the policy first, and the other documents in the order returned.
+    configuration. `set_documents` stores them in the order returned.
 
     Raises InvalidArgument.
     """
@@ -74,18 +74,27 @@ def check_documents(
     return documents
 
 
-def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, allow_public: bool) -> None:
-    """Stores the configuration documents on the bucket.
+def set_policy(client: Client, bucket: str, document: str, *, seen: str, allow_public: bool) -> None:
+    """Replaces the policy whose SHA-256 is `seen`, or else the one that is stored now.
 
-    The bucket policy is stored first, because it is the likeliest to be rejected, and a rejection then stops the other
-    documents. Setting a policy requires the highest operator role, and a policy may name users who do not exist.
+    Call it before other changes, because it is the likeliest to be rejected. It requires the highest operator role, and
+    a policy may name users who do not exist.
     """
     messages, service = client.configuration_pb, client.configuration
-    if "policy" in documents:
-        request = messages.SetBucketPolicyRequest(
-            bucket=bucket, document=documents["policy"], allow_public=allow_public
-        )
-        client.change(service.SetBucketPolicy, request)
+    stored = client.ask(service.GetBucketConfiguration, messages.GetBucketConfigurationRequest(bucket=bucket))
+    request = messages.SetBucketPolicyRequest(
+        bucket=bucket,
+        document=document,
+        seen_sha256=seen or stored.policy_sha256,
+        allow_public=allow_public,
+        seen_block_sha256=stored.block_sha256,
+    )
+    client.change(service.SetBucketPolicy, request)
+
+
+def set_documents(client: Client, bucket: str, documents: Mapping[str, str]) -> None:
+    """Stores the configuration documents on the bucket, except the policy."""
+    messages, service = client.configuration_pb, client.configuration
     for kind, document in documents.items():
         if kind != "policy":
             request = messages.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)

@@ -15,7 +15,7 @@ from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, NotFound
 from dwd.base.formats.minio_policies import describe_differences
 from dwd.base.user_files import read_text
 
@@ -26,6 +26,9 @@ app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The policy's name.")]
 UserOption = Annotated[list[str] | None, typer.Option(help="A user; repeatable.")]
 GroupOption = Annotated[list[str] | None, typer.Option(help="A group; repeatable.")]
+ReplacesOption = Annotated[
+    str, typer.Option(metavar="SHA256", help="Fail unless the stored policy still has this SHA-256.")
+]
 RoleOption = Annotated[list[str] | None, typer.Option(help="A role; repeatable.")]
 
 
@@ -35,10 +38,14 @@ def set_(
     sink: Output,
     name: NameArgument,
     file: Annotated[str, typer.Argument(help="An IAM policy in JSON; - reads standard input.")],
+    replaces: ReplacesOption = "",
 ) -> None:
     """Create a policy, or replace its document."""
     document = read_policy(file)
-    policy = client.change(client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=document))
+    with suppress(NotFound):
+        replaces = replaces or client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).sha256
+    request = client.iam_pb.PutIamPolicyRequest(name=name, document=document, seen_sha256=replaces)
+    policy = client.change(client.iam.PutIamPolicy, request)
     sink.print_result(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
     warn_of_absent_keys(sink, policy.absent_keys)
     warn_of_other_meaning(client, sink, document)
@@ -58,7 +65,9 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a policy's document, and whom it is attached to."""
     policy = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
-    details = "".join(f"{label:<10}{text}\n" for label, text in list_details(policy.details))
+    details = "".join(
+        f"{label:<10}{text}\n" for label, text in [*list_details(policy.details), ("sha256", policy.sha256)]
+    )
     sink.print_result(
         as_document(policy),
         f"policy {name}, attached to {_describe_attachments(policy)}\n{details}{indent_json(policy.document)}",

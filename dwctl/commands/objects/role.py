@@ -91,6 +91,8 @@ def set_(
     request = client.iam_pb.SetIamRoleRequest(
         name=name, add_users=add_user, remove_users=remove_user, claims=claim, seconds_max=_parse_seconds(max_duration)
     )
+    if claim:
+        request.seen_sha256 = client.ask(client.iam.GetIamRole, client.iam_pb.IamName(name=name)).claims_sha256
     _print_role(sink, client.change(client.iam.SetIamRole, request))
 
 

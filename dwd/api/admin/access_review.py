@@ -1,6 +1,7 @@
 """Finds everybody who can use a bucket, and everything that one user can use.
 
-It reads this node's replica of the control group, which the caller refreshes first. It reads no objects.
+It reads this node's replica of the control group, which the caller refreshes first.
+In buckets with ACLs enabled, it also lists every version of every object.
 """
 
 from __future__ import annotations
@@ -16,23 +17,34 @@ from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
 from dwd.api.admin.tokens import get_token_state, list_tokens, operator_role
 from dwd.api.plugins.access import GET_OBJECT, LIST_OBJECTS, PUT_OBJECT, SET_POLICY, role_name
 from dwd.base.frozen import frozen
+from dwd.base.units import format_time
 from dwd.meta.core.control.iam.details import ANY_USER, IAM_API, PARENT
 from dwd.meta.core.control.iam.entities import DISABLED, EXPIRES, INTERNAL_USERS, LDAP_LOGIN, Attributes, Entity
 from dwd.meta.core.control.rows import AccessKeyRow, ApiTokenRow, Role, Standing, UserRow
 from dwd.meta.core.control.state import Part
 from dwd.meta.versioned_cache import VersionedCache
 from dwd.meta.view import ControlView
+from dwd.objects.access.acl import Group
 from dwd.objects.access.actions import Action
-from dwd.objects.access.decide import BucketRules
-from dwd.objects.access.effective import ACCESS_KINDS, ANY_MEMBER, EffectiveGrant, find_effective_grants
+from dwd.objects.access.decide import BucketRules, Request
+from dwd.objects.access.effective import (
+    ACCESS_KINDS,
+    ALL_KEYS,
+    ANY_MEMBER,
+    EffectiveGrant,
+    ObjectProbe,
+    find_effective_grants,
+    prepare_object_probe,
+)
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access_rules import Rules
 from dwd.objects.authorisation import build_access_request
 from dwd.objects.iam.child_keys import is_parent_active
 from dwd.objects.iam.directory import SIGN_ON_PREFIX, explain_suspension
 from dwd.objects.iam.policies import PolicyReader
+from dwd.objects.shared_links import SharedLink, iter_valid_links
 from dwd.objects.values import Caller
-from dwd.runtime.turns import TURNS_FOR_OTHERS
+from dwd.runtime.turns import TURNS_FOR_OTHERS, run_in_steps
 
 USERS_PER_READ, STEPS_PER_TURN = 250, 100
 USER = "user/"
@@ -55,6 +67,8 @@ class Subject:
 
 
 ANONYMOUS = Subject(name="anonymous", callers=(Caller(user="", access_key="", admin=False),))
+AUTHENTICATED = Subject(name="authenticated", callers=(Caller(user=ANY_MEMBER, access_key="", admin=False),))
+_GROUP_SUBJECTS = {Group.ALL_USERS: ANONYMOUS, Group.AUTHENTICATED_USERS: AUTHENTICATED}
 
 
 class AccessReview:
@@ -106,8 +120,64 @@ class AccessReview:
                     grants.append(replace(grant, source="role", reason=f"as {caller.user}: {grant.reason}"))
         return grants
 
+    async def iter_object_grants(
+        self, bucket: str, rules: BucketRules, after: str, only: Subject | None = None
+    ) -> AsyncIterator[tuple[str, list[tuple[Subject, EffectiveGrant]]]]:
+        """Yields each key after `after`, with what its owners and ACLs give to anybody, or `only` to one subject.
+
+        Raises as `AccessControl.iter_object_rules` does.
+        """
+        probes: dict[str | Group, tuple[Subject, list[ObjectProbe]]] = {}
+        async for stored in self._context.objects.access.iter_object_rules(bucket, after):
+            grants = []
+            for found in filter(None, (stored.latest, *stored.earlier)):
+                named = dict.fromkeys((found.owner, *(grant.grantee for grant in found.acl)))
+                for grantee in [only.name] if only else [name for name in named if name != rules.owner]:
+                    if grantee not in probes:
+                        subject = only or await self._describe_grantee(grantee)
+                        works = (
+                            prepare_object_probe(_build_request(caller, bucket, rules), rules)
+                            for caller in subject.callers
+                        )
+                        probes[grantee] = subject, [await run_in_steps(work) for work in works]
+                    subject, own = probes[grantee]
+                    for probe in own:
+                        await self._count_step()
+                        if grant := probe(stored.key, found, found is stored.latest):
+                            grants.append((subject, grant))
+            yield stored.key, list({(subject.name, grant): (subject, grant) for subject, grant in grants}.values())
+
+    async def _describe_grantee(self, grantee: str | Group) -> Subject:
+        if isinstance(grantee, Group):
+            return _GROUP_SUBJECTS.get(grantee, Subject(name=grantee.value))
+        if grantee.startswith(ROLE):
+            return await self._describe_role(grantee.removeprefix(ROLE))
+        user = self._view.user(grantee)
+        return await self.describe_user(user) if user else Subject(name=USER + grantee)
+
+    async def _describe_role(self, role: str) -> Subject:
+        attributes = self._view.iam_attributes(Entity.ROLE, role)
+        callers = (await self._build_role_caller(role, {}),) if attributes else ()
+        return Subject(
+            name=ROLE + role, inactive="the role is disabled" if DISABLED in attributes else "", callers=callers
+        )
+
+    def _describe_link(self, link: SharedLink) -> Subject:
+        view, key = self._view, self._view.access_key(link.access_key).key
+        user = view.user(key.user) if key else None
+        inactive = explain_inactive_key(view, key, self._context.clock.unix_ms()) if key else ""
+        grant = EffectiveGrant(
+            source="link",
+            reason=f"link to one object, made by {link.by}, until {format_time(link.expires_unix_ms)}",
+            access=("read",),
+            keys=link.key or ALL_KEYS,
+            conditions=(f"if {f'key {key.access_key} of {USER}{key.user}' if key else 'that session'} may read it",),
+        )
+        inactive = inactive or (explain_inactive_user(view, user) if user else "")
+        return Subject(name=f"link/{link.id}", inactive=inactive, other_grants=(grant,))
+
     async def _evaluate(self, caller: Caller, bucket: str, rules: BucketRules) -> list[EffectiveGrant]:
-        work = find_effective_grants(build_access_request(caller, Action.LIST_BUCKET, bucket, owner=rules.owner), rules)
+        work = find_effective_grants(_build_request(caller, bucket, rules), rules)
         while True:
             await self._count_step()
             try:
@@ -151,8 +221,10 @@ class AccessReview:
             if is_valid and is_bucket_in_scope(scope_of(view, row.name, row.key), bucket):
                 yield Subject(name=f"operator/{row.name}", other_grants=(_build_operator_grant(row.role),))
         for role in view.iam_names(Entity.ROLE):
-            inactive = "the role is disabled" if DISABLED in view.iam_attributes(Entity.ROLE, role) else ""
-            yield Subject(name=ROLE + role, inactive=inactive, callers=(await self._build_role_caller(role, {}),))
+            yield await self._describe_role(role)
+        async for link in iter_valid_links(view, self._context.clock.unix_ms()):
+            if link.bucket == bucket:
+                yield self._describe_link(link)
         for token in await self._list_tokens():
             if not token.user:
                 grant = _build_operator_grant(operator_role(token.role))
@@ -178,6 +250,10 @@ def explain_inactive_key(view: ControlView, key: AccessKeyRow, now_ms: int) -> s
     if PARENT in limits and not is_parent_active(view, limits[PARENT]):
         return "the key that created it is disabled or deleted"
     return "the key has expired" if 0 < int(limits.get(EXPIRES, 0)) <= now_ms else ""
+
+
+def _build_request(caller: Caller, bucket: str, rules: BucketRules) -> Request:
+    return build_access_request(caller, Action.LIST_BUCKET, bucket, owner=rules.owner)
 
 
 def _build_operator_grant(role: Role) -> EffectiveGrant:

@@ -1,20 +1,31 @@
-"""Helpers shared by the operations on users, keys, policies, groups and roles."""
+"""The operations on policies, groups, roles and providers, which the admin API, the IAM API and `mc admin` share.
+
+`dwd.api.admin.users` has those on users and keys, and commits its edits here too.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import json
+import secrets
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from dwd.api.admin import name_reuse
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
+from dwd.base.frozen import frozen
+from dwd.base.units import format_duration
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUser
 from dwd.meta.core.control.iam.details import compute_digest
 from dwd.meta.core.control.iam.entities import (
+    CLAIMS,
     CREATED,
     DISABLED,
+    GENERATION,
+    SECONDS_MAX,
     YES,
     Attributes,
     Entity,
@@ -27,11 +38,14 @@ from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.principals import ROLE
 from dwd.objects.iam import own_buckets
+from dwd.objects.iam.issuer import SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
 
-_NAME = register_field(
+CLAIMS_MAX = 50
+CLAIM_CHARACTERS_MAX = 512
+NAME = register_field(
     TextField(
         name="iam.name",
         about="The name of a policy, a group, a role or an OIDC provider.",
@@ -46,11 +60,16 @@ _NAME = register_field(
 )
 
 
-def build_checked_edit(
-    kind: Entity, name: str, changes: Attributes, read: Attributes, verb: Verb = Verb.UPDATE
-) -> IamEdit:
-    """Returns an edit that fails with Conflict iam.changed unless the entity still has the attributes `read`."""
-    return replace(build_edit(kind, name, changes, verb), expected=compute_digest(read))
+@frozen
+class Stored:
+    """An entity as it was read. Its edits fail with Conflict iam.changed if it has changed since."""
+
+    kind: Entity
+    name: str
+    attributes: Attributes
+
+    def build_edit(self, changes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
+        return replace(build_edit(self.kind, self.name, changes, verb), expected=compute_digest(self.attributes))
 
 
 async def commit_iam_edits(
@@ -62,14 +81,6 @@ async def commit_iam_edits(
     """
     for edit in edits:
         require_ordinary(edit.kind, edit.name)
-    for role in [edit for edit in edits if edit.kind is Entity.ROLE]:
-        if role.verb is Verb.DELETE:
-            await name_reuse.prepare_deletion(context, ROLE + role.name)
-        elif role.verb is Verb.CREATE:
-            await name_reuse.prepare_creation(context, ROLE + role.name)
-            reference = Entity.ROLE.reference(role.name)  # a merge can leave users whom a deleted role trusted
-            trusted = context.meta.view.iam_names(Entity.USER, reference)
-            edits = (*build_link_edits(Entity.USER, trusted, reference, present=False), *edits)
     if any(edit.kind is Entity.USER for edit in edits):
         await context.meta.refresh_view(deadline=context.deadline())
     replaced = sorted(set(own_buckets.list_replaced(context.meta.view, edits)))
@@ -79,27 +90,55 @@ async def commit_iam_edits(
     return replaced
 
 
-async def read_entity(context: AdminContext, kind: Entity, name: str) -> Attributes:
-    """Returns an entity's attributes, including every acknowledged change. Raises NotFound iam.not_found."""
+async def find_entity(context: AdminContext, kind: Entity, name: str) -> Stored:
+    """Reads an entity, including every acknowledged change. It has no attributes if it does not exist."""
     await context.meta.refresh_view(deadline=context.deadline())
-    if not (attributes := context.meta.view.iam_attributes(kind, name)):
+    return Stored(kind=kind, name=name, attributes=context.meta.view.iam_attributes(kind, name))
+
+
+async def read_entity(context: AdminContext, kind: Entity, name: str) -> Stored:
+    """Like `find_entity`, but raises NotFound iam.not_found."""
+    if not (entity := await find_entity(context, kind, name)).attributes:
         raise not_found_error(kind, name)
-    return attributes
+    return entity
 
 
-def build_create_edit(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> IamEdit:
-    """Returns the edit that creates an entity. Raises InvalidArgument iam.bad_name."""
-    _NAME.check(name)
-    return build_edit(kind, name, {CREATED: str(context.clock.unix_ms()), **attributes}, Verb.CREATE)
+async def create_entity(
+    context: AdminContext, kind: Entity, name: str, attributes: Attributes, *links: IamEdit
+) -> list[str]:
+    """Creates an entity together with the `links` of others to it. Returns and raises as `commit_iam_edits` does."""
+    NAME.check(name)
+    attributes, stale = {CREATED: str(context.clock.unix_ms()), **attributes}, []
+    if kind is Entity.ROLE:
+        attributes[GENERATION] = secrets.token_hex(8)
+        await name_reuse.prepare_creation(context, ROLE + name)
+        stale = _build_distrust_edits(context, name)  # a merge can leave users whom a deleted role trusted
+    replaced = await commit_iam_edits(context, *stale, build_edit(kind, name, attributes, Verb.CREATE), *links)
+    if kind is Entity.ROLE:
+        _ = await ensure_sealing_key(context.meta, context.keyring(), context.deadline())
+    return replaced
 
 
-async def put_entity(context: AdminContext, kind: Entity, name: str, attributes: Attributes) -> None:
-    """Creates the entity, or sets these attributes if it exists."""
-    await context.meta.refresh_view(deadline=context.deadline())
-    exists = context.meta.view.iam_attributes(kind, name)
-    await commit_iam_edits(
-        context, build_edit(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
-    )
+async def put_entity(context: AdminContext, entity: Stored, changes: Attributes) -> None:
+    """Sets these attributes, or creates the entity if it was missing. Fails if it has changed since it was read."""
+    if entity.attributes:
+        await commit_iam_edits(context, entity.build_edit(changes))
+    else:
+        await create_entity(context, entity.kind, entity.name, changes)
+
+
+async def delete_entity(context: AdminContext, entity: Stored) -> None:
+    """Deletes an entity. Raises Conflict iam.in_use if others refer to it, except users who may assume a role."""
+    links = []
+    if entity.kind is Entity.ROLE:
+        await name_reuse.prepare_deletion(context, ROLE + entity.name)
+        links = _build_distrust_edits(context, entity.name)
+    await commit_iam_edits(context, *links, entity.build_edit({}, Verb.DELETE))
+
+
+def _build_distrust_edits(context: AdminContext, role: str) -> list[IamEdit]:
+    reference = Entity.ROLE.reference(role)
+    return build_link_edits(Entity.USER, context.meta.view.iam_names(Entity.USER, reference), reference, present=False)
 
 
 def encode_group_state(context: AdminContext, *, enabled: bool) -> dict[str, str]:
@@ -108,6 +147,25 @@ def encode_group_state(context: AdminContext, *, enabled: bool) -> dict[str, str
         message = "only a store that stands in for MinIO can disable a group"
         raise InvalidArgument("iam.invalid", message, hint="detach its policies instead")
     return {DISABLED: "" if enabled else YES}
+
+
+def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
+    """Validates a role's claim conditions and maximum session length, and returns them as IAM attributes.
+
+    An empty list of claims or a length of 0 is omitted.
+    """
+    if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
+        message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
+        raise InvalidArgument("iam.bad_role", message, hint="choose a maximum in that range")
+    conditions = defaultdict[str, list[str]](list)
+    for text in claims:
+        name, _, pattern = text.partition("=")
+        if not (name and pattern) or len(text) > CLAIM_CHARACTERS_MAX or len(claims) > CLAIMS_MAX:
+            hint = f"use the form CLAIM=PATTERN, at most {CLAIMS_MAX} times"
+            raise InvalidArgument("iam.bad_role", f"invalid condition: {text[:64]!r}", hint=hint)
+        conditions[name].append(pattern)
+    attributes = {CLAIMS: claims and json.dumps(conditions), SECONDS_MAX: seconds}
+    return {name: str(value) for name, value in attributes.items() if value}
 
 
 def build_references(kind: Entity, names: Iterable[str]) -> dict[str, str]:

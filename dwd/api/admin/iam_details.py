@@ -11,6 +11,7 @@ from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.seen import hash_seen
 from dwd.base.units import KIB
 from dwd.meta.core.control.iam import details as stored
 from dwd.meta.core.control.iam.entities import DOCUMENT, YES, Attributes, Entity
@@ -92,11 +93,15 @@ def keep_wording(document: str, old: str) -> str:
     return old if old and document and json.loads(old) == json.loads(document) else document
 
 
-async def set_details(context: AdminContext, kind: Entity, name: str, wanted: Details) -> None:
-    """Replaces an entity's details. Raises InvalidArgument or NotFound."""
-    attributes = context.meta.view.iam_attributes(kind, name)
-    changes = await plan_details(kind, wanted, attributes, context)
-    await iam.commit_iam_edits(context, iam.build_checked_edit(kind, name, changes, attributes))
+def format_seen(attributes: Attributes) -> str:
+    """Returns the text of an entity's details that an edit states it has seen. It is empty if there are none."""
+    encoded = sorted(pair for pair in _encode(decode_details(attributes)).items() if pair[1])
+    return json.dumps(encoded) if encoded else ""
+
+
+def hash_details(attributes: Attributes) -> str:
+    text = format_seen({name: value for name, value in attributes.items() if value})
+    return text and hash_seen(text)
 
 
 def _encode(details: Details) -> dict[str, str]:

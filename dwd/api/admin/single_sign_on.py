@@ -114,7 +114,7 @@ class SingleSignOn:
         check_sign_on(client_id, rules, scopes, second_factors)
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
-        attributes = await iam.read_entity(self._context, Entity.PROVIDER, name)
+        attributes = (await iam.read_entity(self._context, Entity.PROVIDER, name)).attributes
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
             raise InvalidArgument("sign_on.arguments", message, hint="run `dwctl oidc set NAME --jwks-file=`")

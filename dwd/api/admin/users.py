@@ -32,6 +32,7 @@ from dwd.meta.core.control.iam.entities import (
     MINIO_USER,
     STS_USER,
     YES,
+    Attributes,
     Entity,
     build_edit,
 )
@@ -84,15 +85,17 @@ class UserView:
     keys: tuple[AccessKeyRow, ...] = field(default=())
 
 
-async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_buckets: bool = False) -> UserView:
-    """Creates an S3 user. Raises InvalidArgument or AlreadyExists."""
+async def create_user(
+    context: AdminContext, name: str, *, admin: bool, no_new_buckets: bool = False, details: Attributes | None = None
+) -> UserView:
+    """Creates an S3 user with these IAM attributes, in one step. Raises InvalidArgument or AlreadyExists."""
     USER_NAME.check(name)
-    if no_new_buckets:
-        require_restrictable_user(admin=admin)
+    require_restrictable_user(admin=admin and no_new_buckets)
+    attributes = {**(details or {}), **await name_reuse.prepare_creation(context, name)}
+    edits = [own_buckets.build_attachment(name, present=False)] if no_new_buckets else []
     command = CreateUser(name=name, admin=admin)
-    attributes = await name_reuse.prepare_creation(context, name)
-    await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), user=command)
-    return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
+    await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), *edits, user=command)
+    return await read_user(context, name)
 
 
 async def set_user(
@@ -106,17 +109,15 @@ async def set_user(
 ) -> UserView:
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     require_ordinary(Entity.USER, name)
+    flags = {MINIO_USER: minio_compatible, IAM_API: iam_api}
+    changes = {flag: YES if is_on else "" for flag, is_on in flags.items() if is_on is not None}
+    edits = [build_edit(Entity.USER, name, changes)] if changes else []
     if no_new_buckets is not None:
         is_admin = (await read_user(context, name)).user.admin
         require_restrictable_user(admin=no_new_buckets and is_admin)
-        if not is_admin:
-            await iam.commit_iam_edits(context, own_buckets.build_attachment(name, present=not no_new_buckets))
-    if minio_compatible is not None:
-        await iam.commit_iam_edits(
-            context, build_edit(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""})
-        )
-    if iam_api is not None:
-        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, {IAM_API: YES if iam_api else ""}))
+        edits += [] if is_admin else [own_buckets.build_attachment(name, present=not no_new_buckets)]
+    if edits:
+        await iam.commit_iam_edits(context, *edits)
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())

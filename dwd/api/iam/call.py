@@ -24,19 +24,10 @@ Result = Mapping[str, object]
 
 
 @frozen
-class Stored:
-    """An entity as it was read. Its edits fail with Conflict iam.changed if it has changed since."""
-
-    kind: Entity
-    name: str
-    attributes: Attributes
-
+class Stored(iam.Stored):
     @property
     def details(self) -> Details:
         return decode_details(self.attributes)
-
-    def build_edit(self, changes: Attributes) -> IamEdit:
-        return iam.build_checked_edit(self.kind, self.name, changes, self.attributes)
 
 
 class Call:

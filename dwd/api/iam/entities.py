@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import secrets
 from collections.abc import Callable
 from functools import partial
 from urllib.parse import quote
 
-from dwd.api.admin import iam, name_reuse, users
+from dwd.api.admin import iam, users
 from dwd.api.admin.iam_details import Details, decode_details, plan_details, validate_document
 from dwd.api.iam import access, trust
 from dwd.api.iam.call import ITEMS_MAX, Call, Result
@@ -16,20 +15,15 @@ from dwd.api.iam.names import PREDEFINED, format_arn, format_name
 from dwd.api.iam.parameters import validation_error
 from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.ids import stamp_ms
-from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.iam.details import VERSION_CREATED
 from dwd.meta.core.control.iam.entities import (
     CREATED,
     DOCUMENT,
-    GENERATION,
-    NO_NEW_BUCKETS,
     SECONDS_MAX,
     YES,
     Entity,
-    Verb,
-    build_edit,
 )
-from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
+from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN
 from dwd.objects.s3protocol.dates import iso_date
 
 HOLDERS = (Entity.USER, Entity.GROUP, Entity.ROLE)
@@ -74,20 +68,17 @@ async def create(kind: Entity, call: Call) -> Result:
     attributes = await plan_details(kind, details, {})
     if kind is Entity.USER:
         access.require_local_user(name)
-        users.USER_NAME.check(name)
-        attributes |= await name_reuse.prepare_creation(context, name)
-        edit = build_edit(kind, name, attributes | {NO_NEW_BUCKETS: YES})  # as in AWS, only policies give rights
-        await iam.commit_iam_edits(context, edit, user=CreateUser(name=name))
+        # As in AWS, only policies give rights.
+        await users.create_user(context, name, admin=False, no_new_buckets=True, details=attributes)
     elif kind is Entity.ROLE:
         changes, links = trust.plan_trust(call, name, given.require("AssumeRolePolicyDocument"))
-        attributes |= changes | {GENERATION: secrets.token_hex(8), SECONDS_MAX: _read_session_seconds(call)}
-        _ = await ensure_sealing_key(context.meta, context.keyring(), context.deadline())
-        await call.commit(iam.build_create_edit(context, kind, name, attributes), *links)
+        attributes |= changes | {SECONDS_MAX: _read_session_seconds(call)}
+        await iam.create_entity(context, kind, name, attributes, *links)
     else:
         access.require_changeable(call.view, kind, name)  # a merge can leave references to a deleted entity
         if kind is Entity.POLICY:
             attributes[DOCUMENT] = await validate_document(given.require("PolicyDocument"), context)
-        await call.commit(iam.build_create_edit(context, kind, name, attributes))
+        await iam.create_entity(context, kind, name, attributes)
     return {kind.label.title(): describe(call, kind, name, with_tags=True)}
 
 
@@ -162,10 +153,7 @@ async def delete(kind: Entity, call: Call) -> None:
     if kind is Entity.USER:
         await users.delete_user(call.context, entity.name)
     else:
-        reference = kind.reference(entity.name)
-        trusted = call.view.iam_names(Entity.USER, reference) if kind is Entity.ROLE else []
-        links = iam.build_link_edits(Entity.USER, trusted, reference, present=False)
-        await call.commit(*links, iam.build_checked_edit(kind, entity.name, {}, entity.attributes, Verb.DELETE))
+        await iam.delete_entity(call.context, entity)
 
 
 async def change_tags(kind: Entity, call: Call) -> None:

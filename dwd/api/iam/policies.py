@@ -43,7 +43,7 @@ async def attach(kind: Entity, call: Call) -> None:
     holder, policy = call.find_changeable(kind), call.find(Entity.POLICY)
     if policy.name in PREDEFINED.keys() - BUILT_IN_POLICIES and not policy.attributes:
         with suppress(AlreadyExists):
-            await iam.put_entity(call.context, Entity.POLICY, policy.name, {DOCUMENT: PREDEFINED[policy.name]})
+            await iam.create_entity(call.context, Entity.POLICY, policy.name, {DOCUMENT: PREDEFINED[policy.name]})
     await call.commit(holder.build_edit({Entity.POLICY.reference(policy.name): YES}))
 
 

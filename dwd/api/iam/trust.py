@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from dwd.api.admin import iam
-from dwd.api.admin.rpc.iam import encode_role_limits
 from dwd.api.iam import access
 from dwd.api.iam.call import Call
 from dwd.api.iam.names import format_arn
@@ -49,7 +48,7 @@ def plan_trust(call: Call, role: str, document: str) -> tuple[dict[str, str], li
         changes |= dict.fromkeys((CLAIMS, *map(Entity.PROVIDER.reference, providers)), "")
         changes |= iam.build_references(Entity.PROVIDER, filter(None, [new.provider]))
         conditions = sorted(f"{claim}={pattern}" for claim, patterns in new.claims.items() for pattern in patterns)
-        changes |= encode_role_limits(conditions, 0) | {GENERATION: secrets.token_hex(8)}
+        changes |= iam.encode_role_limits(conditions, 0) | {GENERATION: secrets.token_hex(8)}
     return changes, plan_trusted_users(call.view, role, new.users)
 
 

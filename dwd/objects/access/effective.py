@@ -10,7 +10,7 @@ caller, and are reported with the grant.
 from __future__ import annotations
 
 import re
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from itertools import product
@@ -18,7 +18,7 @@ from itertools import product
 from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
-from dwd.objects.access.decide import BucketRules, Request, decide_access
+from dwd.objects.access.decide import BucketRules, ObjectRules, Reason, Request, decide_access
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.principals import ROLE
@@ -38,6 +38,9 @@ _ACTIONS = (
     ("administer", frozenset({Action.PUT_OBJECT_ACL, Action.PUT_OBJECT_VERSION_ACL})),
 )
 """The actions of each kind of access. Those of one entry all target either the bucket or objects."""
+_ON_VERSION = (("read", Action.GET_OBJECT_VERSION), ("administer", Action.PUT_OBJECT_VERSION_ACL))
+_ON_LATEST = (("read", Action.GET_OBJECT), *_ON_VERSION, ("administer", Action.PUT_OBJECT_ACL))
+_OBJECT_REASONS = {Reason.OBJECT_ACL: "ACL of", Reason.OWNS_OBJECT: "owns"}
 ACCESS_KINDS = tuple(dict(_ACTIONS))
 _OF_BUCKET = ("aws:resourceaccount", "s3:resourceaccount", "aws:viaawsservice")
 _OF_ROLE = (*_OF_BUCKET, "aws:principal", "aws:username", "ldap:")
@@ -59,6 +62,10 @@ class EffectiveGrant:
     conditions: tuple[str, ...] = ()
 
 
+ObjectProbe = Callable[[str, ObjectRules, bool], EffectiveGrant | None]
+"""Takes a key, the rules of one of its versions, and whether that is the latest."""
+
+
 @frozen
 class _Rule:
     """A statement as it applies to one caller and bucket."""
@@ -74,12 +81,7 @@ class _Rule:
 
 def find_effective_grants(request: Request, rules: BucketRules) -> Generator[None, None, list[EffectiveGrant]]:
     """Returns the grants of the request's caller, and yields between steps. The action and the key are ignored."""
-    rights, principal, applicable = request.rights, request.principal, list[_Rule]()
-    for policy in filter(None, (rights.attached if rights else None, rules.policy)):
-        for statement in policy.statements:
-            if rule := _apply_to_caller(statement, request, in_bucket_policy=policy is rules.policy):
-                applicable.append(rule)
-            yield
+    principal, applicable = request.principal, (yield from _list_applicable(request, rules))
     denials = [rule for rule in applicable if not rule.statement.allows]
     plain_request = replace(request, principal=replace(principal, admin=False)) if principal.admin else request
     sources: list[tuple[str, str, Request, BucketRules, _Rule | None]] = []
@@ -105,6 +107,22 @@ def find_effective_grants(request: Request, rules: BucketRules) -> Generator[Non
             for (keys, but, conditions), kinds in scopes.items()
         ]
     return grants
+
+
+def prepare_object_probe(request: Request, rules: BucketRules) -> Generator[None, None, ObjectProbe]:
+    """Returns the function that finds what the owner and the ACL of an object give to the request's caller."""
+    denials = [rule for rule in (yield from _list_applicable(request, rules)) if not rule.statement.allows]
+    return _Probe(request, replace(rules, acl=()), None, denials).find_object_grant
+
+
+def _list_applicable(request: Request, rules: BucketRules) -> Generator[None, None, list[_Rule]]:
+    applicable = []
+    for policy in filter(None, (request.rights.attached if request.rights else None, rules.policy)):
+        for statement in policy.statements:
+            if rule := _apply_to_caller(statement, request, in_bucket_policy=policy is rules.policy):
+                applicable.append(rule)
+            yield
+    return applicable
 
 
 _Scope = tuple[str, tuple[str, ...], tuple[str, ...]]
@@ -134,6 +152,19 @@ class _Probe:
                             kinds.append(kind)
                     yield
         return scopes
+
+    def find_object_grant(self, key: str, found: ObjectRules, is_latest: bool) -> EffectiveGrant | None:
+        kinds, denials, reason = dict[str, None](), list[_Rule](), ""
+        for kind, action in _ON_LATEST if is_latest else _ON_VERSION:
+            decision = decide_access(replace(self._request, action=action, key=key, found=found), self._rules)
+            if kind not in kinds and decision.reason in _OBJECT_REASONS:
+                kinds[kind], reason = None, _OBJECT_REASONS[decision.reason]
+                denials += [rule for rule in self._denials if action in rule.statement.actions and rule not in denials]
+        if not kinds:
+            return None
+        reason += " the object" if is_latest else " an earlier version"
+        conditions = self._describe_scope(key, denials)[2]
+        return EffectiveGrant(source="object", reason=reason, access=tuple(kinds), keys=key, conditions=conditions)
 
     def _choose_actions(self, actions: frozenset[Action]) -> Iterable[Action]:
         """Returns one action of each set that the statements treat alike. Ownership and ACLs need them all."""

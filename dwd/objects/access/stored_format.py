@@ -14,11 +14,13 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
 from dwd.base.errors import Corrupt
 from dwd.base.formats.bucket_owners import list_former_owners
+from dwd.base.seen import hash_seen
 from dwd.base.work import Work
 from dwd.objects.access.acl import Acl, Canned, Grant, Group, Permission, canned_acl
 from dwd.objects.access.decide import BucketRules, ObjectRules
@@ -36,6 +38,9 @@ REMOVED = b"removed"
 
 A marker is needed because an absent document means the restrictive default.
 """
+
+_LIFTED = b"\nwas:"
+"""Precedes the former document, with commas for spaces, in a block that was lifted for a public policy."""
 
 _PERMISSIONS = {
     "R": Permission.READ,
@@ -70,6 +75,12 @@ def parse_bucket_rules(
     )
 
 
+def hash_access_settings(documents: Mapping[str, bytes]) -> dict[str, str]:
+    """Returns what an edit of each setting passes as `seen`, by the name that the setting has in a cluster file."""
+    kinds = {"policy": POLICY, "acl": ACL, "ownership": OWNERSHIP, "block_public_access": BLOCK}
+    return {name: hash_seen(documents.get(kind, b"")) for name, kind in kinds.items()}
+
+
 def stored_ownership(documents: Mapping[str, bytes]) -> Ownership | None:
     """Returns the ownership setting, or None if it was removed, in which case writers own their objects."""
     text = documents.get(OWNERSHIP, Ownership.ENFORCED.value.encode())
@@ -90,6 +101,25 @@ def read_public_access_block(documents: Mapping[str, bytes]) -> PublicAccessBloc
 
 def encode_access_block(block: PublicAccessBlock) -> bytes:
     return " ".join(["blocks", *(name for name in BLOCK_NAMES.values() if getattr(block, name))]).encode()
+
+
+def lift_policy_block(documents: Mapping[str, bytes]) -> bytes:
+    """Returns the public access block that lets a public policy take effect, and that remembers the present one."""
+    stored, block = documents.get(BLOCK, b""), read_public_access_block(documents) or NOTHING_BLOCKED
+    lifted = replace(block, block_public_policy=False, restrict_public_buckets=False)
+    return stored if lifted == block else encode_access_block(lifted) + _LIFTED + stored.replace(b" ", b",")
+
+
+def restore_policy_block(documents: Mapping[str, bytes], *, always: bool) -> bytes:
+    """Undoes `lift_policy_block`. With `always`, also blocks public policies if somebody else has allowed them."""
+    stored, was_lifted, former = documents.get(BLOCK, b"").partition(_LIFTED)
+    if was_lifted:
+        return former.replace(b",", b" ")
+    block = read_public_access_block(documents) or NOTHING_BLOCKED
+    closed = replace(block, block_public_policy=True, restrict_public_buckets=True)
+    if closed == block or not always:
+        return stored
+    return b"" if closed == ALL_BLOCKED else encode_access_block(closed)
 
 
 def encode_acl(acl: Acl) -> bytes:

@@ -245,9 +245,9 @@ class AdminMethods(ABC):
         'Calls Admin/CreateBucket.\n\nowner: The user who owns the bucket. Empty means the first administrator.\n\nprofile: The fault-tolerance profile. Empty means the cluster\'s default.\n\nencryption: Either "off" or "on". Empty means the cluster\'s default.'
         return self._call('admin', 'Admin', 'CreateBucket', {'name': name, 'owner': owner, 'profile': profile, 'tier': tier, 'criticality': criticality, 'allow_fallback': allow_fallback, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, disabled: bool | None = None, lost_own_buckets: Iterable[str] | None = None) -> iam_pb2.IamGroup:
-        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\ndisabled: Its policies do not apply. Only a store that stands in for MinIO allows this.\n\nlost_own_buckets: After a change: the users whose default policy `_own-buckets` it replaced.'
-        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'disabled': disabled, 'lost_own_buckets': lost_own_buckets}, changing=True)
+    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, disabled: bool | None = None, lost_own_buckets: Iterable[str] | None = None, details_sha256: str | None = None) -> iam_pb2.IamGroup:
+        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\ndisabled: Its policies do not apply. Only a store that stands in for MinIO allows this.\n\nlost_own_buckets: After a change: the users whose default policy `_own-buckets` it replaced.\n\ndetails_sha256: What SetIamDetails takes as seen_sha256. Empty if the group has no details.'
+        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'disabled': disabled, 'lost_own_buckets': lost_own_buckets, 'details_sha256': details_sha256}, changing=True)
 
     def create_iam_role(self, *, name: str | None = None, policies: Iterable[str] | None = None, users: Iterable[str] | None = None, provider: str | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider).\n\nclaims: Required with a provider.\n\nseconds_max: From 900 to 43,200. 0 means 3,600.'
@@ -698,7 +698,7 @@ class AdminMethods(ABC):
         return self._call('compliance', 'Compliance', 'ListBreakGlass', {'bucket': bucket}, changing=False)
 
     def list_bucket_grants(self, *, bucket: str | None = None, after: str | None = None, limit: int | None = None) -> access_pb2.ListBucketGrantsReply:
-        'Lists everybody who can use a bucket, with the reasons. Errors: NotFound.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends after the principal with which it has this many grants. Default and maximum: 2,000.'
+        "Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs. Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends with the principal or key that reaches this many grants. Default and maximum: 2,000."
         return self._call('access', 'BucketAccess', 'ListBucketGrants', {'bucket': bucket, 'after': after, 'limit': limit}, changing=False)
 
     def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None, owner: str | None = None) -> admin_pb2.ListBucketsReply:
@@ -966,7 +966,7 @@ class AdminMethods(ABC):
         return self._call('upgrades', 'Upgrades', 'ListUpgrades', {}, changing=False)
 
     def list_user_grants(self, *, user: str | None = None, after: str | None = None, limit: int | None = None) -> access_pb2.ListUserGrantsReply:
-        "Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound.\n\nuser: A user's name, or a directory login.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends after the bucket with which it has this many grants. Default and maximum: 2,000."
+        "Lists a user's credentials, and what the user can do in each bucket. Errors: those of ListBucketGrants.\n\nuser: A user's name, or a directory login.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends with the bucket or key that reaches this many grants. Default and maximum: 2,000."
         return self._call('access', 'BucketAccess', 'ListUserGrants', {'user': user, 'after': after, 'limit': limit}, changing=False)
 
     def list_users(self, *, name: str | None = None, after: str | None = None, limit: int | None = None, find: str | None = None, with_keys: bool | None = None) -> admin_pb2.ListUsersReply:
@@ -1073,9 +1073,9 @@ class AdminMethods(ABC):
         'Returns the proof that a record is covered by a signed root.'
         return self._call('audit', 'Audit', 'ProveRecord', {'sequence': sequence}, changing=False)
 
-    def put_iam_policy(self, *, name: str | None = None, document: str | None = None) -> iam_pb2.IamPolicy:
-        'Creates a policy, or replaces its document. Errors: InvalidArgument.\n\ndocument: An IAM policy in JSON, without Principal.'
-        return self._call('iam', 'Iam', 'PutIamPolicy', {'name': name, 'document': document}, changing=True)
+    def put_iam_policy(self, *, name: str | None = None, document: str | None = None, seen_sha256: str | None = None) -> iam_pb2.IamPolicy:
+        'Creates a policy, or replaces its document. Errors: InvalidArgument, Conflict.\n\ndocument: An IAM policy in JSON, without Principal.\n\nseen_sha256: The document that this one replaces: the policy\'s sha256, or "*" for any. Empty creates the policy.'
+        return self._call('iam', 'Iam', 'PutIamPolicy', {'name': name, 'document': document, 'seen_sha256': seen_sha256}, changing=True)
 
     def put_object(self, requests: Iterable[admin_pb2.PutObjectRequest]) -> admin_pb2.Object:
         'Calls Admin/PutObject.'
@@ -1305,9 +1305,9 @@ class AdminMethods(ABC):
         "Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer.\n\nowner: A user's name, or a directory login.\n\nwithout_grant: If true, the user counts only as the bucket's creator, and needs a policy to use it."
         return self._call('admin', 'Admin', 'SetBucketOwner', {'bucket': bucket, 'owner': owner, 'without_grant': without_grant}, changing=True)
 
-    def set_bucket_policy(self, *, bucket: str | None = None, document: str | None = None, allow_public: bool | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
-        'Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.\n\nallow_public: If the policy is public, first turns off BlockPublicPolicy and RestrictPublicBuckets.'
-        return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketPolicy', {'bucket': bucket, 'document': document, 'allow_public': allow_public}, changing=True)
+    def set_bucket_policy(self, *, bucket: str | None = None, document: str | None = None, allow_public: bool | None = None, seen_sha256: str | None = None, seen_block_sha256: str | None = None, keep_block: bool | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
+        'Replaces the bucket policy, or removes it if the document is empty. If that ends a public policy, the public access block is turned on again. Errors: InvalidArgument, NotFound, Conflict.\n\nallow_public: Required for a public policy, unless keep_block is set. Turns off BlockPublicPolicy and RestrictPublicBuckets.\n\nseen_sha256: The policy that this one replaces: its policy_sha256, or "*" for any. Empty means that there is none.\n\nseen_block_sha256: The same for the public access block, if allow_public changes it.\n\nkeep_block: Without allow_public, leaves the public access block as it is, and lets it alone decide.'
+        return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketPolicy', {'bucket': bucket, 'document': document, 'allow_public': allow_public, 'seen_sha256': seen_sha256, 'seen_block_sha256': seen_block_sha256, 'keep_block': keep_block}, changing=True)
 
     def set_bucket_regions(self, *, bucket: str | None = None, regions: Iterable[str] | None = None, everywhere: bool | None = None, consistency: str | None = None, survive_region: bool | None = None, relearn_without: Iterable[str] | None = None, rpo_seconds: int | None = None, rpo_guard: str | None = None, read_through: bool | None = None, redirect: bool | None = None, with_stale_copies: bool | None = None) -> bucket_regions_pb2.BucketRegionsInfo:
         'Updates the specified multi-region settings of a bucket and keeps the others. Errors: InvalidArgument, NotFound.\n\nregions: The regions that store all objects of the bucket. Setting this removes the S3 replication rules.\n\neverywhere: Use instead of `regions` to select all regions except witnesses, including regions that join later.\n\nconsistency: The consistency level: eventual, local, quorum or strong.\n\nsurvive_region: If true, the call fails unless the bucket will be strongly consistent and survive the loss of any region.\n\nrelearn_without: Lost voters that restarted voters should not wait for. Applies only once.\n\nrpo_seconds: The recovery point objective, in seconds. 0 disables the objective and its guard.\n\nrpo_guard: The action of the RPO guard: off, slow or refuse.\n\nread_through: If true, a region that does not have an object serves it from a region that does.\n\nredirect: If true, a region that does not serve an S3 request responds with a 307 redirect.\n\nwith_stale_copies: If true, adds a region even if it may have copies of objects that were deleted long ago.'
@@ -1317,9 +1317,9 @@ class AdminMethods(ABC):
         "Sets the validation rules of a bucket. They apply to objects that are stored after the call returns. Errors: InvalidArgument, NotFound.\n\nrules: The rules to set. Fields with a non-default value replace the bucket's current rules.\n\nunset: The rules to remove before `rules` is applied: any of max-size, types, key, plain-keys and schema."
         return self._call('validation', 'Validation', 'SetBucketRules', {'bucket': bucket, 'rules': rules, 'unset': unset}, changing=True)
 
-    def set_bucket_setting(self, *, bucket: str | None = None, name: str | None = None, content: str | None = None) -> cluster_file_pb2.SetBucketSettingReply:
-        'Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound.\n\nname: One of "acl", "block_public_access", "encryption_options", "lifecycle", "logging", "notifications", "ownership", "replication" or "website".\n\ncontent: The bucket\'s entry of a cluster file, in JSON.'
-        return self._call('cluster_file', 'ClusterFile', 'SetBucketSetting', {'bucket': bucket, 'name': name, 'content': content}, changing=True)
+    def set_bucket_setting(self, *, bucket: str | None = None, name: str | None = None, content: str | None = None, seen_sha256: str | None = None) -> cluster_file_pb2.SetBucketSettingReply:
+        'Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound, Conflict.\n\nname: One of "acl", "block_public_access", "encryption_options", "lifecycle", "logging", "notifications", "ownership", "replication" or "website".\n\ncontent: The bucket\'s entry of a cluster file, in JSON.\n\nseen_sha256: For "acl", "block_public_access" and "ownership", the value that this one replaces: sha256[name] of ShowAccess, or "*" for any. Empty means the private default.'
+        return self._call('cluster_file', 'ClusterFile', 'SetBucketSetting', {'bucket': bucket, 'name': name, 'content': content, 'seen_sha256': seen_sha256}, changing=True)
 
     def set_canaries(self, *, every_seconds: int | None = None) -> drills_pb2.CanaryInfo:
         'Enables or disables canary objects. Errors: InvalidArgument, Conflict (a user owns the canary bucket).\n\nevery_seconds: The interval between canary objects, in seconds. 0 disables them.'
@@ -1345,17 +1345,17 @@ class AdminMethods(ABC):
         'Changes the healing settings of the whole cluster. Errors: InvalidArgument.\n\npace: Either "auto" or a rate limit in bytes per second for each device.'
         return self._call('heal', 'Healing', 'SetHealing', {'pace': pace, 'exposure_minutes': exposure_minutes}, changing=True)
 
-    def set_iam_details(self, *, name: str | None = None, kind: str | None = None, details: admin_pb2.IamDetails | dict[str, Any] | None = None) -> admin_pb2.IamDetails:
-        'Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires active version 21 in every region. Errors: InvalidArgument, NotFound.\n\nkind: "user", "group", "role" or "policy".'
-        return self._call('iam', 'Iam', 'SetIamDetails', {'name': name, 'kind': kind, 'details': details}, changing=True)
+    def set_iam_details(self, *, name: str | None = None, kind: str | None = None, details: admin_pb2.IamDetails | dict[str, Any] | None = None, seen_sha256: str | None = None) -> admin_pb2.IamDetails:
+        'Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. Errors: InvalidArgument, NotFound, Conflict.\n\nkind: "user", "group", "role" or "policy".\n\nseen_sha256: The details that these replace: their sha256, or "*" for any. Empty means that there are none.'
+        return self._call('iam', 'Iam', 'SetIamDetails', {'name': name, 'kind': kind, 'details': details, 'seen_sha256': seen_sha256}, changing=True)
 
     def set_iam_group(self, *, name: str | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None, enabled: bool | None = None) -> iam_pb2.IamGroup:
         'Adds and removes members. Errors: NotFound.'
         return self._call('iam', 'Iam', 'SetIamGroup', {'name': name, 'add_users': add_users, 'remove_users': remove_users, 'enabled': enabled}, changing=True)
 
-    def set_iam_role(self, *, name: str | None = None, enabled: bool | None = None, revoke_sessions: bool | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
-        'Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound.\n\nenabled: Disabling a role also revokes its sessions.\n\nclaims: If not empty, these replace the conditions, and all sessions are revoked.\n\nseconds_max: 0 leaves it unchanged.'
-        return self._call('iam', 'Iam', 'SetIamRole', {'name': name, 'enabled': enabled, 'revoke_sessions': revoke_sessions, 'add_users': add_users, 'remove_users': remove_users, 'claims': claims, 'seconds_max': seconds_max}, changing=True)
+    def set_iam_role(self, *, name: str | None = None, enabled: bool | None = None, revoke_sessions: bool | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None, seen_sha256: str | None = None) -> iam_pb2.IamRole:
+        'Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound, Conflict.\n\nenabled: Disabling a role also revokes its sessions.\n\nclaims: If not empty, these replace the conditions, and all sessions are revoked.\n\nseconds_max: 0 leaves it unchanged.\n\nseen_sha256: With claims, those that they replace: the role\'s claims_sha256, or "*" for any.'
+        return self._call('iam', 'Iam', 'SetIamRole', {'name': name, 'enabled': enabled, 'revoke_sessions': revoke_sessions, 'add_users': add_users, 'remove_users': remove_users, 'claims': claims, 'seconds_max': seconds_max, 'seen_sha256': seen_sha256}, changing=True)
 
     def set_job(self, *, job: str | None = None, action: jobs_pb2.JobAction.ValueType | Literal['JOB_ACTION_UNSPECIFIED', 'JOB_ACTION_PAUSE', 'JOB_ACTION_RESUME', 'JOB_ACTION_CANCEL'] | None = None) -> jobs_pb2.JobInfo:
         'Calls Jobs/SetJob.'

@@ -19,6 +19,8 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc.browsing import BrowsingServicer
 from dwd.api.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.api.admin.rpc.iam import IamServicer
 from dwd.api.admin.rpc.servicer import AdminServicer
@@ -26,6 +28,7 @@ from dwd.api.iam.handler import IamApi
 from dwd.api.iam.minio.admin_api import MinioAdminApi
 from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.options import GatewayOptions
+from dwd.api.s3.rpc.bucket_configuration import BucketConfigurationServicer
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import bind_caller
@@ -33,7 +36,7 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.issuer import SessionIssuer
 from dwd.objects.notifications.live_feed import LiveFeed
 from dwd.objects.values import Caller, ObjectHeaders
-from dwd.pb.admin.v1 import access_pb2, admin_pb2, iam_pb2
+from dwd.pb.admin.v1 import access_pb2, admin_pb2, browsing_pb2, bucket_configuration_pb2, iam_pb2
 from tests.support.fakes.gateway import gateway
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import object_node
@@ -119,6 +122,8 @@ class World:
             (iam_pb2, IamServicer),
             (admin_pb2, AdminServicer),
             (access_pb2, BucketAccessServicer),
+            (browsing_pb2, BrowsingServicer),
+            (bucket_configuration_pb2, lambda context: BucketConfigurationServicer(context.objects, OPERATOR, soon)),
         ):
             (service,) = module.DESCRIPTOR.services_by_name.values()
             if method in service.methods_by_name:
@@ -210,3 +215,8 @@ async def oidc_provider() -> AsyncIterator[Provider]:
     async with TestServer(application) as server:
         provider.issuer = f"http://127.0.0.1:{server.port}"
         yield provider
+
+
+async def share(world: World, bucket: str, key: str, seconds: int = 60) -> Any:
+    world.context.s3 = SimpleNamespace(region="us-east-1")
+    return await world.admin("ShareObject", bucket=bucket, key=key, seconds=seconds, endpoint=world.url)

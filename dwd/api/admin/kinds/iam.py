@@ -17,8 +17,8 @@ from dwd.api.admin.iam_details import FIELDS, FIRST_VERSION
 from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, attribute_errors_to, encode_policy, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
 from dwd.api.admin.kinds.iam_details import decode_fields, plan_fields
-from dwd.api.admin.rpc.iam import encode_role_limits
 from dwd.base.errors import InvalidArgument
+from dwd.base.seen import hash_seen
 from dwd.base.work import collect
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Attributes, Entity
@@ -88,16 +88,20 @@ class EntityHandler(Handler[E]):
 
     async def read(self) -> dict[str, E]:
         """Returns the stored entities of this kind by name, and records which names are in use."""
-        self._names = set(self.view.iam_names(self.entity))
+        self._names, self._attributes = set(self.view.iam_names(self.entity)), dict[str, Attributes]()
         stored = ((name, self.view.iam_attributes(self.entity, name)) for name in sorted(self._names))
-        entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
+        entries = ((name, self.decode(self._attributes.setdefault(name, read))) for name, read in stored if read)
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
     async def plan_removal(self, name: str, _current: E) -> list[Call]:
         return [Call(self.removal_method, {"name": name})]
 
+    def hash_current(self, name: str, attribute: str) -> str:
+        """Returns the `seen_sha256` of a call that replaces an attribute as `read` has found it."""
+        return hash_seen(self._attributes.get(name, {}).get(attribute, ""))
+
     def check_and_reserve_name(self, name: str) -> None:
-        _ = iam.build_create_edit(self.context, self.entity, name, {})
+        iam.NAME.check(name)
         reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
 
 
@@ -120,7 +124,8 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
         details = await plan_fields(self.context, self.entity, name, wanted)
         if details and _current and _current.document == wanted.document:
             return details
-        return [Call("Iam/PutIamPolicy", {"name": name, "document": document}), *details]
+        fields = {"name": name, "document": document, "seen_sha256": self.hash_current(name, entities.DOCUMENT)}
+        return [Call("Iam/PutIamPolicy", fields), *details]
 
 
 class GroupHandler(EntityHandler[GroupEntry]):
@@ -185,7 +190,7 @@ class RoleHandler(EntityHandler[RoleEntry]):
         if bool(wanted.provider) != bool(wanted.claims):
             message = "a provider and conditions on its claims are required together"
             raise InvalidField("claims", message, hint="to accept all tokens, use the condition sub=*")
-        _ = encode_role_limits(wanted.claims, wanted.seconds_max)
+        _ = iam.encode_role_limits(wanted.claims, wanted.seconds_max)
         calls = []
         links = plan_links(Entity.ROLE, name, Entity.POLICY, wanted.policies, current.policies if current else ())
         details = await plan_fields(self.context, self.entity, name, wanted)
@@ -202,6 +207,8 @@ class RoleHandler(EntityHandler[RoleEntry]):
         links, separate = insert_details(links, details), {"policies", *FIELDS[self.entity]}
         require_unchanged(wanted, current, "provider", hint="create a role with another name")
         changes = {key: value for key, value in wanted if key not in separate and value != getattr(current, key)}
+        if "claims" in changes:
+            changes["seen_sha256"] = self.hash_current(name, entities.CLAIMS)
         update = [Call("Iam/SetIamRole", {"name": name, **changes})] if changes else []
         return calls + (update + links if current.enabled else links + update)
 

@@ -6,7 +6,7 @@ from dataclasses import asdict
 from typing import Any
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.iam_details import FIELDS, Details, decode_details, keep_wording, plan_details
+from dwd.api.admin.iam_details import FIELDS, Details, decode_details, hash_details, keep_wording, plan_details
 from dwd.api.admin.kinds.fields import attribute_errors_to, encode_policy
 from dwd.api.admin.kinds.handler import Call, Entry
 from dwd.meta.core.control.iam.entities import Attributes, Entity
@@ -36,4 +36,5 @@ async def plan_fields(context: AdminContext, kind: Entity, name: str, entry: Ent
             await plan_details(
                 kind, Details(**{"default_version": wanted.default_version, field: value}), attributes, context
             )
-    return [Call("Iam/SetIamDetails", {"kind": kind.label, "name": name, "details": asdict(wanted)})]
+    request = {"kind": kind.label, "name": name, "details": asdict(wanted), "seen_sha256": hash_details(attributes)}
+    return [Call("Iam/SetIamDetails", request)]

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from itertools import chain
 
 from dwd.api.admin import users
 from dwd.api.admin.access_review import ANONYMOUS, AccessReview, Subject, explain_inactive_key
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import NotFound
-from dwd.base.units import MIB, join_first_few
+from dwd.base.units import MIB
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.effective import EffectiveGrant
-from dwd.objects.access.ownership import Ownership
 from dwd.objects.iam.logins import resolve_user
 from dwd.pb.admin.v1 import access_pb2 as pb
 
 PAGE_GRANTS, PAGE_BYTES, PAGE_SECONDS = 2_000, MIB, 5.0
+_OBJECTS = "~"
+"""Starts a cursor of ListBucketGrants that has passed all principals. An object's key follows."""
+_WITHIN, _PAST = " ", "!"
+"""End the bucket in a cursor of ListUserGrants. A key follows the first. Both sort before the characters of names."""
 
 
 class _Page:
@@ -45,6 +49,17 @@ class _Page:
             self.grants.append(message)
             self._bytes += message.ByteSize()
 
+    async def add_objects(
+        self, review: AccessReview, bucket: str, rules: BucketRules, after: str, only: Subject | None = None
+    ) -> str:
+        """Adds the grants of single objects. Returns the last key if the page is full, or else an empty string."""
+        async for key, grants in review.iter_object_grants(bucket, rules, after, only):
+            for subject, grant in grants:
+                self.add(subject, bucket, [grant], [grant] if subject is ANONYMOUS else [])
+            if self.is_full():
+                return key
+        return ""
+
     def is_full(self) -> bool:
         return len(self.grants) >= self._limit or self._bytes >= PAGE_BYTES or self._clock.monotonic() > self._deadline
 
@@ -59,16 +74,18 @@ async def list_bucket_grants(
         raise NotFound("objects.no_such_bucket", message, hint="run `dwctl bucket list` to list buckets")
     page = _Page(context, request.limit)
     rules = await review.rules.load_rules(row)
-    reply = pb.ListBucketGrantsReply(notes=_warn_of_object_acls([row.name] if _has_object_acls(rules) else []))
-    public = await review.find_grants(ANONYMOUS, row.name, rules)
-    async for subject in review.iter_subjects(row.name, request.after):
-        grants = await review.find_grants(subject, row.name, rules)
-        page.add(subject, row.name, (grant for grant in grants if subject is ANONYMOUS or grant not in public), public)
-        if page.is_full():
-            reply.next_after = subject.name
-            break
-    reply.grants.extend(page.grants)
-    return reply
+    if not request.after.startswith(_OBJECTS):
+        public = await review.find_grants(ANONYMOUS, row.name, rules)
+        async for subject in review.iter_subjects(row.name, request.after):
+            grants = await review.find_grants(subject, row.name, rules)
+            page.add(
+                subject, row.name, (grant for grant in grants if subject is ANONYMOUS or grant not in public), public
+            )
+            if page.is_full():
+                return pb.ListBucketGrantsReply(grants=page.grants, next_after=subject.name)
+    after = request.after.removeprefix(_OBJECTS) if request.after.startswith(_OBJECTS) else ""
+    key = await page.add_objects(review, row.name, rules, after)
+    return pb.ListBucketGrantsReply(grants=page.grants, next_after=key and _OBJECTS + key)
 
 
 async def list_user_grants(
@@ -80,7 +97,7 @@ async def list_user_grants(
     account = await users.read_user(context, resolve_user(view, request.user))
     page = _Page(context, request.limit)
     tokens = await review.list_user_tokens(account.user.name)
-    subject, now_ms, with_acls = await review.describe_user(account.user, tokens), context.clock.unix_ms(), []
+    subject, now_ms = await review.describe_user(account.user, tokens), context.clock.unix_ms()
     reply = pb.ListUserGrantsReply(
         user=account.user.name,
         login=subject.login,
@@ -89,25 +106,15 @@ async def list_user_grants(
         tokens=[token.token for token in tokens],
         owned_buckets=[row.name for row in view.buckets(account.user.name)],
     )
-    for row in (row for rows in view.iter_bucket_pages(after=request.after) for row in rows):
-        rules = await review.rules.load_rules(row)
-        public = await review.find_grants(ANONYMOUS, row.name, rules)
-        page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
-        if _has_object_acls(rules):
-            with_acls.append(row.name)
-        if page.is_full():
-            reply.next_after = row.name
+    bucket, _, after_key = request.after.partition(_WITHIN)
+    begun = filter(None, [view.bucket(bucket) if after_key else None])
+    for row in chain(begun, chain.from_iterable(view.iter_bucket_pages(after=bucket))):
+        rules, after = await review.rules.load_rules(row), after_key if row.name == bucket else ""
+        if not after:
+            public = await review.find_grants(ANONYMOUS, row.name, rules)
+            page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
+        if (key := await page.add_objects(review, row.name, rules, after, subject)) or page.is_full():
+            reply.next_after = row.name + (_WITHIN + key if key else _PAST)
             break
     reply.grants.extend(page.grants)
-    reply.notes.extend(_warn_of_object_acls(with_acls))
     return reply
-
-
-def _has_object_acls(rules: BucketRules) -> bool:
-    return rules.ownership is not Ownership.ENFORCED
-
-
-def _warn_of_object_acls(buckets: list[str]) -> list[str]:
-    if not buckets:
-        return []
-    return [f"ACLs are enabled in {join_first_few(buckets)}: the owners and ACLs of single objects were not checked"]

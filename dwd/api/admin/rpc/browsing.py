@@ -43,6 +43,7 @@ from dwd.objects.revoked_links import (
 )
 from dwd.objects.s3client.core.address import ServerAddress, normalize_endpoint
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
+from dwd.objects.shared_links import SharedLink, remember_link
 from dwd.objects.values import NO_CONDITION, CopySource, Deletion, ObjectInfo, Precondition, Sighting, VersionRequest
 from dwd.pb.admin.v1 import browsing_pb2 as pb
 from dwd.pb.admin.v1 import browsing_pb2_grpc
@@ -187,7 +188,17 @@ async def create_share_link(
     text += f", signed with key {keys.access_key}; its id is {link_id_of_url(url)}"
     event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
     await record(context.meta, event, deadline=deadline)
-    return Link(url=url, expires_unix_ms=(now + seconds) * 1_000, access_key=keys.access_key)
+    link = SharedLink(
+        id=link_id_of_url(url),
+        bucket=bucket,
+        key=key,
+        by=by,
+        creator=dict(query).get(CREATOR, ""),
+        access_key=keys.access_key,
+        expires_unix_ms=(now + seconds) * 1_000,
+    )
+    await remember_link(context.meta, context.clock, link)
+    return Link(url=url, expires_unix_ms=link.expires_unix_ms, access_key=keys.access_key)
 
 
 def link_id_of_url(url: str) -> str:

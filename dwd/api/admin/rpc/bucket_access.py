@@ -62,8 +62,9 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
 
     async def ShowAccess(self, request: pb.ShowAccessRequest, context: Context) -> pb.ShowAccessReply:
         access, bucket, deadline = self._context.objects.access, request.bucket, self._context.deadline()
+        digests = await access.hash_settings(bucket, deadline=deadline)
         acl = await access.bucket_acl(OPERATOR, bucket, deadline=deadline)
-        reply = pb.ShowAccessReply(bucket=bucket, owner=acl.owner)
+        reply = pb.ShowAccessReply(bucket=bucket, owner=acl.owner, sha256=digests)
         for grant in acl.acl:
             grantee = grant.grantee.value if isinstance(grant.grantee, Group) else grant.grantee
             reply.granted.add(grantee=grantee, permission=grant.permission.value)
@@ -113,7 +114,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             caller = Caller(
                 user=name, access_key="", admin=False, rights=await policies.build_role_rights(name.removeprefix(ROLE))
             )
-            return caller, "the role is disabled" if DISABLED in role else ""
+            return caller, "the role is disabled" if DISABLED in role.attributes else ""
         user = (await meta.read(GetUser(name=name), deadline=self._context.deadline())).user
         if user is None:
             raise NotFound(

@@ -5,26 +5,27 @@ from __future__ import annotations
 import asyncio
 import json
 import secrets
-from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from dwd.api.admin import iam, iam_details, users
+from dwd.api.admin.iam_details import Details
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.rpc.iam_details import describe_details
 from dwd.api.admin.rpc.servicer import key_message
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
-from dwd.base.units import KIB, format_duration
+from dwd.base.seen import hash_seen, require_seen
+from dwd.base.units import KIB
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.details import INLINE, select_prefixed
-from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, build_edit
+from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, build_edit
 from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc, own_buckets
-from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
+from dwd.objects.iam.issuer import SECONDS_DEFAULT
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
 from dwd.objects.iam.stored_policies import read_policy_to_store
@@ -33,16 +34,18 @@ from dwd.pb.admin.v1 import iam_pb2 as pb
 from dwd.runtime.turns import run_in_steps
 
 M = TypeVar("M")
-CLAIMS_MAX = 50
-CLAIM_CHARACTERS_MAX = 512
 PROVIDER_CHARACTERS_MAX = 128 * KIB
 
 
 class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def PutIamPolicy(self, request: pb.PutIamPolicyRequest, context: Context) -> pb.IamPolicy:
         document = await iam.validate_policy(request.document, self._context)
-        await iam.put_entity(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
+        stored = await iam.find_entity(self._context, Entity.POLICY, request.name)
+        if (old := stored.attributes.get(DOCUMENT, "")) != document:
+            require_seen(old, request.seen_sha256, f"policy {request.name}")
+            await iam.put_entity(self._context, stored, {DOCUMENT: document})
         reply = self._describe_policy(request.name)
+        reply.sha256 = hash_seen(document)
         policy = await read_policy_to_store(self._context.meta, document.encode(), None)
         reply.absent_keys.extend(list_absent_keys(policy.keys))
         return reply
@@ -59,6 +62,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         )
         policy = self._describe_policy(request.name)
         policy.document = read_policy_document(self._context.meta.view, request.name)
+        policy.sha256 = hash_seen(policy.document)
         attributes = self._context.meta.view.iam_attributes(Entity.POLICY, request.name)
         if details := describe_details(attributes, with_documents=True):
             policy.details.CopyFrom(details)
@@ -86,9 +90,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         attributes = iam.build_references(Entity.POLICY, request.policies)
         if request.disabled:
             attributes |= iam.encode_group_state(self._context, enabled=False)
-        group = iam.build_create_edit(self._context, Entity.GROUP, request.name, attributes)
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
-        replaced = await iam.commit_iam_edits(self._context, group, *members)
+        replaced = await iam.create_entity(self._context, Entity.GROUP, request.name, attributes, *members)
         reply = self._describe_group(request.name)
         reply.lost_own_buckets.extend(replaced)
         return reply
@@ -117,13 +120,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         attributes = {
             **iam.build_references(Entity.POLICY, request.policies),
             **iam.build_references(Entity.PROVIDER, filter(None, [request.provider])),
-            **encode_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
-            entities.GENERATION: secrets.token_hex(8),
+            **iam.encode_role_limits(request.claims, request.seconds_max or SECONDS_DEFAULT),
         }
-        role = iam.build_create_edit(self._context, Entity.ROLE, request.name, attributes)
         trusted = await self._build_link_edits(Entity.USER, Entity.ROLE.reference(request.name), request.users)
-        await iam.commit_iam_edits(self._context, role, *trusted)
-        _ = await ensure_sealing_key(self._context.meta, self._context.keyring(), self._context.deadline())
+        await iam.create_entity(self._context, Entity.ROLE, request.name, attributes, *trusted)
         return self._describe_role(request.name)
 
     async def GetIamRole(self, request: pb.IamName, context: Context) -> pb.IamRole:
@@ -134,29 +134,25 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.ListIamRolesReply(roles=await self._describe_all(Entity.ROLE, self._describe_role))
 
     async def SetIamRole(self, request: pb.SetIamRoleRequest, context: Context) -> pb.IamRole:
-        if (
-            not Entity.PROVIDER.list_referenced(await iam.read_entity(self._context, Entity.ROLE, request.name))
-            and request.claims
-        ):
+        role = await iam.read_entity(self._context, Entity.ROLE, request.name)
+        if request.claims and not Entity.PROVIDER.list_referenced(role.attributes):
             message = f"role {request.name} has no provider, so it takes no conditions on claims"
             raise InvalidArgument("iam.bad_role", message, hint="create a role with a provider")
-        changes = encode_role_limits(request.claims, request.seconds_max)
+        changes = iam.encode_role_limits(request.claims, request.seconds_max)
+        if request.claims and (old := role.attributes.get(entities.CLAIMS, "")) != changes[entities.CLAIMS]:
+            require_seen(old, request.seen_sha256, f"the list of claims of role {request.name}")
         if request.HasField("enabled"):
             changes[entities.DISABLED] = "" if request.enabled else entities.YES
         if request.revoke_sessions or request.claims or changes.get(entities.DISABLED):
             changes[entities.GENERATION] = secrets.token_hex(8)
         reference = Entity.ROLE.reference(request.name)
         trusted = await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users)
-        await iam.commit_iam_edits(self._context, build_edit(Entity.ROLE, request.name, changes), *trusted)
+        edit = role.build_edit(changes) if request.claims else build_edit(Entity.ROLE, request.name, changes)
+        await iam.commit_iam_edits(self._context, edit, *trusted)
         return self._describe_role(request.name)
 
     async def DeleteIamRole(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        await self._refresh_view()
-        reference = Entity.ROLE.reference(request.name)
-        trusted = iam.build_link_edits(
-            Entity.USER, self._list_linked_entities(Entity.USER, reference), reference, present=False
-        )
-        return await self._delete(Entity.ROLE, request.name, *trusted)
+        return await self._delete(Entity.ROLE, request.name)
 
     async def SetIamDetails(self, request: pb.SetIamDetailsRequest, context: Context) -> admin_pb2.IamDetails:
         kinds = {kind.label: kind for kind in iam_details.FIELDS}
@@ -165,7 +161,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         given: dict[str, Any] = {
             field.name: dict(value) if field.message_type else value for field, value in request.details.ListFields()
         }
-        await iam_details.set_details(self._context, kinds[request.kind], request.name, iam_details.Details(**given))
+        given.pop("sha256", None)
+        entity, wanted = await iam.find_entity(self._context, kinds[request.kind], request.name), Details(**given)
+        if changes := await iam_details.plan_details(entity.kind, wanted, entity.attributes, self._context):
+            what = f"the set of details of {request.kind} {request.name}"
+            require_seen(iam_details.format_seen(entity.attributes), request.seen_sha256, what)
+        await iam.commit_iam_edits(self._context, entity.build_edit(changes))
+        request.details.sha256 = iam_details.hash_details({**entity.attributes, **changes})
         return request.details
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
@@ -175,13 +177,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.AUTHORITY: request.authority,
             entities.KEYS: request.key_set,
         }
-        await self._refresh_view()
-        stored = self._context.meta.view.iam_attributes(Entity.PROVIDER, request.name)
+        provider = await iam.find_entity(self._context, Entity.PROVIDER, request.name)
+        stored = provider.attributes
         for key, is_kept in ((entities.AUTHORITY, request.keep_authority), (entities.KEYS, request.keep_key_set)):
             if is_kept and not attributes[key] and stored.get(entities.ISSUER) == request.issuer:
                 attributes[key] = stored.get(key, "")
         await require_usable_provider(oidc.Provider.from_attributes(attributes))
-        await iam.put_entity(self._context, Entity.PROVIDER, request.name, attributes)
+        await iam.put_entity(self._context, provider, attributes)
         reply = self._describe_provider(request.name)
         if attributes[entities.AUTHORITY] and not request.authority:
             reply.keep_authority = True
@@ -291,8 +293,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             *iam.build_link_edits(kind, removed, reference, present=False),
         ]
 
-    async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
-        await iam.commit_iam_edits(self._context, *before, build_edit(kind, name, {}, Verb.DELETE))
+    async def _delete(self, kind: Entity, name: str) -> pb.DeleteIamReply:
+        await iam.delete_entity(self._context, await iam.read_entity(self._context, kind, name))
         return pb.DeleteIamReply()
 
     async def _describe_all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
@@ -322,6 +324,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             policies=Entity.POLICY.list_referenced(group),
             inline_policies=list(select_prefixed(group, INLINE)),
             disabled=entities.DISABLED in group or None,
+            details_sha256=iam_details.hash_details(group),
         )
 
     def _describe_role(self, name: str) -> pb.IamRole:
@@ -337,6 +340,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
             seconds_max=int(role.get(entities.SECONDS_MAX, 0)),
             details=describe_details(role),
+            claims_sha256=hash_seen(role[entities.CLAIMS]) if claims else "",
         )
 
     def _describe_provider(self, name: str) -> pb.OidcProvider:
@@ -355,25 +359,6 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 )
             )
         return provider
-
-
-def encode_role_limits(claims: Sequence[str], seconds: int) -> dict[str, str]:
-    """Validates a role's claim conditions and maximum session length, and returns them as IAM attributes.
-
-    An empty list of claims or a length of 0 is omitted.
-    """
-    if seconds and not SECONDS_MIN <= seconds <= SECONDS_LIMIT:
-        message = f"a session lasts from {format_duration(SECONDS_MIN)} to {format_duration(SECONDS_LIMIT)}"
-        raise InvalidArgument("iam.bad_role", message, hint="choose a maximum in that range")
-    conditions = defaultdict[str, list[str]](list)
-    for text in claims:
-        name, _, pattern = text.partition("=")
-        if not (name and pattern) or len(text) > CLAIM_CHARACTERS_MAX or len(claims) > CLAIMS_MAX:
-            hint = f"use the form CLAIM=PATTERN, at most {CLAIMS_MAX} times"
-            raise InvalidArgument("iam.bad_role", f"invalid condition: {text[:64]!r}", hint=hint)
-        conditions[name].append(pattern)
-    attributes = {entities.CLAIMS: claims and json.dumps(conditions), entities.SECONDS_MAX: seconds}
-    return {name: str(value) for name, value in attributes.items() if value}
 
 
 async def require_usable_provider(provider: oidc.Provider) -> None:

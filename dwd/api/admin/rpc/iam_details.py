@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.api.admin.iam_details import hash_details
 from dwd.meta.core.control.iam import details
 from dwd.meta.core.control.iam.entities import Attributes
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -19,4 +20,7 @@ def describe_details(attributes: Attributes, *, with_documents: bool = False) ->
         versions=details.select_prefixed(documents, details.POLICY_VERSION),
         any_user=details.ANY_USER in attributes,
     )
-    return message if message.ListFields() else None
+    if not message.ListFields():
+        return None
+    message.sha256 = hash_details(attributes)
+    return message

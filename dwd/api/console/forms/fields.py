@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from hashlib import sha256
 from typing import Generic, TypeVar
 
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.work import Work
@@ -101,14 +100,3 @@ def parse_count(text: str, label: str, *, least: int = 0) -> int | None:
 
 def format_count(count: int | None) -> str:
     return "" if count is None else str(count)
-
-
-def hash_document(document: str) -> str:
-    return sha256(document.encode()).hexdigest()
-
-
-def require_unchanged(document: str, seen_sha256: str) -> None:
-    """Raises Conflict if the document has changed since the form was shown."""
-    if hash_document(document) != seen_sha256:
-        hint = "open the bucket's settings again and repeat your change"
-        raise Conflict("meta.document_changed", "these settings have changed since you opened them", hint=hint)

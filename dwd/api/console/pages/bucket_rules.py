@@ -10,9 +10,10 @@ from typing import Any
 
 from dwd.api.console.formats import url
 from dwd.api.console.forms import cors, lifecycle, tags
-from dwd.api.console.forms.fields import DocumentForm, hash_document, make_form_error, require_unchanged
+from dwd.api.console.forms.fields import DocumentForm, make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Values, View
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.seen import hash_seen, require_seen
 from dwd.runtime.turns import run_in_steps
 
 FORMS: Mapping[str, DocumentForm[Any]] = {"lifecycle": lifecycle.FORM, "cors": cors.FORM, "tagging": tags.FORM}
@@ -29,7 +30,7 @@ async def summarize_document(kind: str, document: str) -> Values:
         rows, unreadable = list(enumerate(map(form.summarize, await _parse_entries(kind, document)))), ""
     except InvalidArgument:
         rows, unreadable = [], document
-    return {"kind": kind, "form": form, "rows": rows, "unreadable": unreadable, "seen": hash_document(document)}
+    return {"kind": kind, "form": form, "rows": rows, "unreadable": unreadable, "seen": hash_seen(document)}
 
 
 async def remove_entry(view: View, posted: Arguments) -> Done:
@@ -42,7 +43,7 @@ async def remove_entry(view: View, posted: Arguments) -> Done:
 async def _load_form(view: View) -> Values:
     arguments, kind = view.arguments, view.arguments["kind"]
     if not arguments["entry"]:
-        seen = hash_document(await _load_document(view, kind))
+        seen = hash_seen(await _load_document(view, kind))
         return {"form": FORMS[kind], "stored": {}, "seen": seen}
     entries = await _load_entries(view, kind, arguments["seen"])
     stored = FORMS[kind].fill(entries[_parse_entry_index(arguments, entries)])
@@ -75,7 +76,7 @@ async def _load_document(view: View, kind: str) -> str:
 
 async def _load_entries(view: View, kind: str, seen: str) -> list[Any]:
     document = await _load_document(view, kind)
-    require_unchanged(document, seen)
+    require_seen(document, seen, f"the {kind} configuration")
     return await _parse_entries(kind, document)
 
 

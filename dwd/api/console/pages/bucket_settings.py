@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from dwd.api.console.formats import url
-from dwd.api.console.forms.fields import hash_document, make_form_error, require_unchanged
+from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Values, View
 from dwd.api.console.pages.bucket_rules import FORMS, remove_entry, summarize_document
-from dwd.api.console.pages.buckets import load_bucket_heading
+from dwd.api.console.pages.buckets import load_bucket_heading, read_access
 from dwd.base.quantities import parse_bytes
 from dwd.objects.s3protocol.xml_write import document, element
 
@@ -19,7 +19,7 @@ async def _load_settings(view: View) -> Values:
         "bucket": heading["bucket"],
         "public": heading["public"],
         "found": configuration,
-        "seen_policy": hash_document(configuration.policy),
+        "access": await read_access(view, name),
         "documents": [await summarize_document(kind, getattr(configuration, kind)) for kind in FORMS],
         "quota": await view.read("Lifecycle/ShowQuota", holder="bucket", name=name),
     }
@@ -65,11 +65,14 @@ async def _set_quota(view: View, form: Arguments) -> Done:
 
 
 async def _set_policy(view: View, form: Arguments) -> Done:
-    if form["seen"]:
-        configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
-        require_unchanged(configuration.policy, form["seen"])
-    fields = {"document": form["document"], "allow_public": form["public"] == "allow"}
-    await view.call("BucketConfiguration/SetBucketPolicy", bucket=view.arguments["bucket"], **fields)
+    await view.call(
+        "BucketConfiguration/SetBucketPolicy",
+        bucket=view.arguments["bucket"],
+        document=form["document"],
+        allow_public=form["public"] == "allow",
+        seen_sha256=form["seen"],
+        seen_block_sha256=form["seen_block"],
+    )
     return _confirm_saved(view, "the bucket policy")
 
 

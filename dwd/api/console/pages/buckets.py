@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from functools import partial
+from typing import Any
 
 from dwd.api.console.formats import url, with_query
 from dwd.api.console.forms.fields import make_form_error
@@ -42,11 +43,17 @@ async def _load_buckets(view: View) -> Values:
     return {"rows": rows, "counted": counted, "later": later, "public": public, **await load_protection(view, rows)}
 
 
+async def read_access(view: View, bucket: str) -> Any:
+    """Returns the reply of ShowAccess, or None if it fails, for example because the policy denies the call."""
+    try:
+        return await view.read("BucketAccess/ShowAccess", bucket=bucket)
+    except DwError:
+        return None
+
+
 async def _is_public(view: View, bucket: str) -> bool | None:
     """Returns whether the bucket is public, given its Block Public Access settings, or None if that is unknown."""
-    try:
-        access = await view.read("BucketAccess/ShowAccess", bucket=bucket)
-    except DwError:
+    if (access := await read_access(view, bucket)) is None:
         return None
     if "RestrictPublicBuckets" not in access.blocked:
         return bool(access.public)

@@ -27,7 +27,9 @@ async def _create_policy(view: View, form: Arguments) -> Done:
 
 
 async def _save_policy(view: View, form: Arguments) -> Done:
-    policy = await view.call("Iam/PutIamPolicy", name=view.arguments["policy"], document=form["document"])
+    policy = await view.call(
+        "Iam/PutIamPolicy", name=view.arguments["policy"], document=form["document"], seen_sha256=form["seen"]
+    )
     return Done(message=f"Saved policy {policy.name}.", go_to=url("policies", policy.name))
 
 

@@ -169,7 +169,7 @@ async def store_key(
         if changed.keys() & {DOCUMENT, EXPIRES}:  # its children have copies of the former limits
             for child in list_children(call.view, key.id):
                 await users.delete_access_key(context, child)
-        await call.commit(iam.build_checked_edit(Entity.KEY, key.id, changed, old))
+        await call.commit(iam.Stored(kind=Entity.KEY, name=key.id, attributes=old).build_edit(changed))
     if enabled != was_enabled:
         await users.set_access_key(context, key.id, enabled=enabled)
 

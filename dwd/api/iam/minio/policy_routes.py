@@ -15,7 +15,7 @@ from dwd.api.iam import access, entities
 from dwd.api.iam.call import Result, Stored
 from dwd.api.iam.minio.admin_call import AdminCall, Body
 from dwd.api.iam.parameters import validation_error
-from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, CREATED, DOCUMENT, YES, Attributes, Entity, Verb
+from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, CREATED, DOCUMENT, YES, Attributes, Entity
 from dwd.objects.iam.policies import read_policy_document
 from dwd.objects.s3protocol.dates import iso_date
 
@@ -50,7 +50,7 @@ async def put(call: AdminCall) -> None:
             for holder in call.view.iam_names(kind, old):
                 access.require_changeable(call.view, kind, holder)
                 moves.append(call.read(kind, holder).build_edit({old: "", new: YES}))
-        await call.commit(iam.build_create_edit(call.context, _POLICY, name, {DOCUMENT: document}), *moves)
+        await iam.create_entity(call.context, _POLICY, name, {DOCUMENT: document}, *moves)
 
 
 async def get(call: AdminCall) -> object:
@@ -73,8 +73,7 @@ async def list_all(call: AdminCall) -> Result:
 
 async def remove(call: AdminCall) -> None:
     if call.exists(_POLICY, name := _find_stored_name(call, call.parameters.require("name"))):
-        policy = call.read_changeable(_POLICY, name)
-        await call.commit(iam.build_checked_edit(_POLICY, name, {}, policy.attributes, Verb.DELETE))
+        await iam.delete_entity(call.context, call.read_changeable(_POLICY, name))
 
 
 async def attach(call: AdminCall) -> Result:

@@ -13,7 +13,7 @@ from dwd.api.iam.minio.admin_call import AdminCall, Body, missing_error
 from dwd.api.iam.minio.key_routes import find_key, key_taken_error, store_key, validate_key
 from dwd.api.iam.minio.policy_routes import list_attached
 from dwd.base.ids import stamp_ms
-from dwd.meta.core.control.iam.entities import DISABLED, YES, Entity, Verb
+from dwd.meta.core.control.iam.entities import DISABLED, YES, Entity
 from dwd.meta.core.control.rows import Standing, UserRow
 from dwd.net.keys.access_keys import AccessKey
 from dwd.objects.s3protocol.dates import iso_date
@@ -84,7 +84,7 @@ async def update_group(call: AdminCall) -> None:
     if edits:
         await call.commit(*edits)
     elif body.is_remove:
-        await call.commit(iam.build_checked_edit(_GROUP, group.name, {}, group.attributes, Verb.DELETE))
+        await iam.delete_entity(call.context, group)
 
 
 async def get_group(call: AdminCall) -> Result:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from hashlib import sha256
 
 from dwd.api.s3.core import cors
 from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
@@ -14,12 +13,14 @@ from dwd.api.s3.core.tagging import BUCKET_TAGS_MAX, decode_tags, encode_tags, r
 from dwd.api.s3.core.versions import read_versioning
 from dwd.api.s3.operations.bucket_documents import CORS_BYTES_MAX, LIFECYCLE_BYTES_MAX, TAGGING, TAGGING_BYTES_MAX
 from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
+from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.seen import require_seen
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.public import is_public_policy
+from dwd.objects.access_port import PolicyEdit
 from dwd.objects.core import lifecycle_rules, object_lock
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import MIGRATION
@@ -54,28 +55,27 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
         stored = await self.encode_document(request)
-        condition = {"replaces": await self._read_if_unchanged(request)} if request.seen_sha256 else {}
+        replaces = await self._read_if_unchanged(request) if request.seen_sha256 else None
         if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
             current = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
             rules = lifecycle_rules.decode_rules(stored)
             small_objects = lifecycle_rules.decode_rules(current).small_objects if current else rules.small_objects
             stored = lifecycle_rules.encode_rules(replace(rules, small_objects=small_objects))
         await self._objects.set_document(
-            self._caller, request.bucket, request.kind, stored, deadline=self._deadline(), **condition
+            self._caller, request.bucket, request.kind, stored, replaces=replaces, deadline=self._deadline()
         )
         return await self._read_configuration(request.bucket)
 
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
-        access, bucket = self._objects.access, request.bucket
-        if document := request.document.strip().encode():
-            if request.allow_public and is_public_policy(await self._read_policy(document, bucket)):
-                with suppress(PermissionDenied):  # the block stays if anything else is wrong
-                    await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
-                await self._allow_public_policy(bucket)
-            await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
-        else:
-            await access.remove_policy(self._caller, bucket, deadline=self._deadline())
-        return await self._read_configuration(bucket)
+        edit = PolicyEdit(
+            document=request.document.strip().encode(),
+            seen=request.seen_sha256,
+            allow_public=request.allow_public,
+            seen_block=request.seen_block_sha256,
+            keep_block=request.keep_block,
+        )
+        await self._objects.access.edit_policy(self._caller, request.bucket, edit, deadline=self._deadline())
+        return await self._read_configuration(request.bucket)
 
     async def CheckDocument(self, request: pb.BucketDocumentRequest, context: object) -> pb.CheckDocumentReply:
         """Validates a policy or bucket configuration without storing it."""
@@ -109,17 +109,8 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         if request.kind not in {LIFECYCLE, CORS, TAGGING}:
             raise InvalidArgument("bucket.kind", "seen_sha256 applies only to rules and tags", hint="omit it")
         stored = await self._objects.document(self._caller, request.bucket, request.kind, deadline=self._deadline())
-        if sha256(await _render_xml(request.kind, stored)).hexdigest() != request.seen_sha256:
-            message = f"the {request.kind} configuration has changed since it was read"
-            raise Conflict("meta.document_changed", message, hint="read it again and repeat your change")
+        require_seen(await _render_xml(request.kind, stored), request.seen_sha256, f"the {request.kind} configuration")
         return stored
-
-    async def _allow_public_policy(self, bucket: str) -> None:
-        access = self._objects.access
-        with suppress(NotFound):
-            block = await access.public_access_block(self._caller, bucket, deadline=self._deadline())
-            relaxed = replace(block, block_public_policy=False, restrict_public_buckets=False)
-            await access.set_public_access_block(self._caller, bucket, relaxed, deadline=self._deadline())
 
     async def _read_configuration(self, bucket: str) -> pb.BucketConfigurationInfo:
         async def read_stored(kind: str) -> bytes:
@@ -130,6 +121,8 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         info = pb.BucketConfigurationInfo(bucket=bucket, versioning=versioning, object_lock=rule is not None)
         if rule is not None and rule.mode is not LockMode.NONE:
             info.retention_mode, info.retention_days = rule.mode.name.lower(), rule.days
+        digests = await self._objects.access.hash_settings(bucket, deadline=self._deadline())
+        info.policy_sha256, info.block_sha256 = digests["policy"], digests["block_public_access"]
         info.migration = (await read_stored(MIGRATION)).decode()
         for kind in (LIFECYCLE, CORS, TAGGING):
             setattr(info, kind, (await _render_xml(kind, await read_stored(kind))).decode())

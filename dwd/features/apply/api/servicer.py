@@ -82,7 +82,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
             entry = Bucket.model_validate_json(request.content)
         except ValidationError:
             raise InvalidArgument("config.invalid", "the content is not a bucket's entry", hint=SCHEMA_HINT) from None
-        await write_setting(self._context, request.bucket, request.name, entry)
+        await write_setting(self._context, request.bucket, request.name, entry, request.seen_sha256)
         return pb.SetBucketSettingReply()
 
     async def _plan(self, request: pb.ClusterFileRequest, context: Context) -> tuple[Plan, Memory]:

@@ -6,15 +6,18 @@ makes it public.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from dwd.api.admin.kinds.handler import Call, reveal_secret
 from dwd.api.admin.profiles import parse_policy
 from dwd.base.cluster_file.s3_documents import format_object_lock, format_versioning
 from dwd.base.policy import AUTO, Policy, tier_name
+from dwd.base.seen import ANYTHING, hash_seen
 from dwd.features.apply.buckets.documents import format_json, format_tags
 from dwd.features.apply.buckets.model import BLOCKS, COMPRESSIONS, Bucket, ObjectRules
+from dwd.objects.access.public import PublicAccessBlock
+from dwd.objects.access.stored_format import encode_access_block
 
 PLACEMENT = ("profile", "tier", "criticality", "allow_fallback")
 CREATE = "Admin/CreateBucket"
@@ -56,10 +59,13 @@ class BucketChange:
         """Returns whether a public access block setting is on before the change. New buckets count as fully blocked."""
         return self.is_new or self.current.has_access_block(setting)
 
-    def list_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
+    def list_calls(
+        self, seen: Mapping[str, str], *, public_policy: bool, public_acl: bool, states_block: bool
+    ) -> Iterator[Call]:
         """Yields the admin API calls that make the change.
 
-        `public_policy` and `public_acl` say whether the change sets a public policy or a public ACL.
+        `seen` has the digests of the current access settings. `public_policy` and `public_acl` say whether the change
+        sets a public policy or a public ACL, and `states_block` whether the file has `block_public_access`.
         """
         wanted = self.wanted
         at_rest = {
@@ -78,7 +84,9 @@ class BucketChange:
         yield from self._plan_document_calls()
         yield from self._plan_limit_calls()
         yield from self._plan_replication_calls()
-        yield from self._plan_access_calls(public_policy=public_policy, public_acl=public_acl)
+        yield from self._plan_access_calls(
+            seen, public_policy=public_policy, public_acl=public_acl, states_block=states_block
+        )
         if not self.is_new and self.differs(*PLACEMENT):
             arguments = list_job_arguments(self.name, build_policy(wanted))
             yield Call("Jobs/StartJob", {"kind": "bucket.profile", "arguments": arguments})
@@ -138,7 +146,9 @@ class BucketChange:
             conflicts["keep_days"] = conflicts.pop("conflict_keep_days")
             yield Call("Conflicts/SetConflictStrategy", {"bucket": self.name, **conflicts})
 
-    def _plan_access_calls(self, *, public_policy: bool, public_acl: bool) -> Iterator[Call]:
+    def _plan_access_calls(
+        self, seen: Mapping[str, str], *, public_policy: bool, public_acl: bool, states_block: bool
+    ) -> Iterator[Call]:
         """Yields the calls for ownership, the ACL, the policy and the public access block.
 
         The calls may first set a temporary public access block. That lets a public policy or ACL be stored without
@@ -154,24 +164,32 @@ class BucketChange:
             if is_public and wanted.has_access_block(disables) and not self.was_blocked(disables):
                 added.add(disables)
         has_interim = bool(lifted or added) and wanted.block_public_access is not None
+        seen_block = seen.get("block_public_access", ANYTHING)
         if has_interim:
             interim = {*filter(self.was_blocked, BLOCKS), *added} - lifted
-            yield self._make_setting_call("block_public_access", block_public_access=sorted(interim))
-        order = ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")
-        yield from map(self._make_setting_call, filter(self.differs, order))
+            yield self._make_setting_call("block_public_access", seen_block, block_public_access=sorted(interim))
+            seen_block = hash_seen(encode_access_block(PublicAccessBlock(**dict.fromkeys(interim, True))))
+        for key in filter(self.differs, ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")):
+            yield self._make_setting_call(key, seen.get(key, ANYTHING))
         if self.differs("policy"):
-            fields = {"bucket": self.name, "document": format_json(wanted.policy)}
+            fields = {
+                "bucket": self.name,
+                "document": format_json(wanted.policy),
+                "seen_sha256": seen.get("policy", ANYTHING),
+                "keep_block": public_policy or states_block or has_interim,
+            }
             yield Call("BucketConfiguration/SetBucketPolicy", fields)
         if has_interim or self.differs("block_public_access"):
-            yield self._make_setting_call("block_public_access")
+            yield self._make_setting_call("block_public_access", seen_block)
 
     def _make_document_call(self, kind: str, document: str) -> Call:
         fields = {"bucket": self.name, "kind": kind, "document": document}
         return Call("BucketConfiguration/SetBucketConfiguration", fields)
 
-    def _make_setting_call(self, key: str, **overrides: object) -> Call:
+    def _make_setting_call(self, key: str, seen: str = "", **overrides: object) -> Call:
         content = {key: None} | self.wanted.model_dump(mode="json", include={key}, exclude_defaults=True) | overrides
-        return Call("ClusterFile/SetBucketSetting", {"bucket": self.name, "name": key, "content": format_json(content)})
+        fields = {"bucket": self.name, "name": key, "content": format_json(content), "seen_sha256": seen}
+        return Call("ClusterFile/SetBucketSetting", fields)
 
 
 def _pick_fields(entry: object, *keys: str) -> dict[str, Any]:

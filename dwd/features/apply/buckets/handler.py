@@ -5,7 +5,7 @@ Reading uses only this node's replica of the control Raft group, and queries no 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from functools import lru_cache, partial
@@ -41,7 +41,13 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.owner_grant import is_owner_granted
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import is_public_policy
-from dwd.objects.access.stored_format import ACL, POLICY, read_public_access_block, stored_ownership
+from dwd.objects.access.stored_format import (
+    ACL,
+    POLICY,
+    hash_access_settings,
+    read_public_access_block,
+    stored_ownership,
+)
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.content_validator import build_validator
 from dwd.objects.iam.stand_in import stands_in_for_minio
@@ -65,6 +71,7 @@ class BucketHandler(Handler[Bucket]):
         self._encode_rules = lru_cache(_CACHED_MAX)(_encode_document)
         self._stated_blocks: set[str] = set()
         """The buckets for which the file sets `block_public_access` explicitly."""
+        self._read_documents: dict[str, Mapping[str, bytes]] = {}
 
     async def read(self) -> dict[str, Bucket]:
         system = await SYSTEM_BUCKETS.load_active(self.context)
@@ -135,14 +142,24 @@ class BucketHandler(Handler[Bucket]):
                 policy = await read_policy_to_store(self.context.meta, CODECS["policy"].encode(wanted.policy), name)
             public_policy = is_public_policy(policy)
         public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
-        self.warnings += check_access(
-            self.context,
-            change,
-            public_policy=public_policy,
-            public_acl=public_acl,
-            states_block=name in self._stated_blocks,
-        )
-        return list(change.list_calls(public_policy=public_policy, public_acl=public_acl))
+        flags = {"public_policy": public_policy, "public_acl": public_acl, "states_block": name in self._stated_blocks}
+        self.warnings += check_access(self.context, change, **flags)
+        return list(change.list_calls(self._hash_current_access(change), **flags))
+
+    def _hash_current_access(self, change: BucketChange) -> dict[str, str]:
+        """Returns the digests of the access settings as they were read, except those that earlier calls rewrite."""
+        if change.is_new:
+            return {}
+        documents = self._read_documents[change.name]
+        digests = hash_access_settings(documents)
+        for kind in documents.keys() & {POLICY, ACL}:
+            if change.changes_owner or self._drop_unused_names(kind, documents[kind]) != documents[kind]:
+                del digests[kind]
+        return digests
+
+    def _drop_unused_names(self, kind: str, document: bytes) -> bytes:
+        """Removes the grants that would end if their missing user were created."""
+        return remove_grants(kind, document, partial(is_unused, self.view), only_verified=True)
 
     async def plan_removal(self, name: str, current: Bucket) -> list[Call]:
         """Plans to delete an empty bucket.
@@ -184,9 +201,10 @@ class BucketHandler(Handler[Bucket]):
         return {region.name for region in members if settings.is_stored_in(region)}
 
     def _read_entry(self, row: BucketRow) -> Bucket:
-        documents = dict(self.view.documents(row.name))
-        for kind in documents.keys() & {POLICY, ACL}:  # creating the missing user would end these grants
-            documents[kind] = remove_grants(kind, documents[kind], partial(is_unused, self.view), only_verified=True)
+        self._read_documents[row.name] = self.view.documents(row.name)
+        documents = dict(self._read_documents[row.name])
+        for kind in documents.keys() & {POLICY, ACL}:
+            documents[kind] = self._drop_unused_names(kind, documents[kind])
         block, ownership = read_public_access_block(documents), stored_ownership(documents)
         fields: dict[str, Any] = {
             "owner": row.owner,

@@ -14,20 +14,20 @@ from dwd.objects.access.public import PublicAccessBlock
 from dwd.objects.core.encryption_options import EncryptionOptions
 
 
-async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bucket) -> None:
+async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bucket, seen: str) -> None:
     """Stores the field `name` of a bucket's entry. Raises the same errors as the corresponding S3 operation."""
     objects, deadline = context.objects, context.deadline()
     match name if name in entry.model_fields_set else "":
         case "acl":
             acl = AclSpec(canned=Canned.PRIVATE) if entry.acl is None else AclSpec(grants=build_acl(entry.acl))
-            await objects.access.set_bucket_acl(OPERATOR, bucket, acl, deadline=deadline)
+            await objects.access.set_bucket_acl(OPERATOR, bucket, acl, seen=seen, deadline=deadline)
         case "ownership" if entry.ownership:
             ownership = None if entry.ownership == "none" else Ownership(entry.ownership)
-            await objects.access.set_ownership(OPERATOR, bucket, ownership, deadline=deadline)
+            await objects.access.set_ownership(OPERATOR, bucket, ownership, seen=seen, deadline=deadline)
         case "block_public_access" if entry.block_public_access is not None:
             settings = {setting: entry.has_access_block(setting) for setting in BLOCKS}
             block = None if entry.block_public_access is False else PublicAccessBlock(**settings)
-            await objects.access.set_public_access_block(OPERATOR, bucket, block, deadline=deadline)
+            await objects.access.set_public_access_block(OPERATOR, bucket, block, seen=seen, deadline=deadline)
         case "encryption_options":
             options = EncryptionOptions(**dict(entry.encryption_options or {}))
             await objects.set_bucket_at_rest(OPERATOR, bucket, options=options, deadline=deadline)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -13,7 +13,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import NotFound
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.units import join_first_few
+from dwd.base.units import counted
 from dwd.base.work import collect
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
@@ -35,37 +35,41 @@ from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOpe
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
 from dwd.meta.replicated.release_1_4 import is_hidden_user
 from dwd.meta.view import ControlView
-from dwd.objects.access.acl import PUBLIC, Group
+from dwd.objects.access.acl import PUBLIC, Acl, Group
+from dwd.objects.access.actions import match_actions
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import parse_bucket_rules
+from dwd.objects.access_port import KeyRules
 from dwd.objects.iam import own_buckets
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.revoked_links import end_links_of
+from dwd.objects.shared_links import iter_valid_links
 from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
 """The name prefix of the test user whose access the self-test revokes. No other user name contains a colon."""
 ROLES_A_PIECE = 50
-RIGHTS_MAX = 40
-RIGHT_CHARACTERS_MAX = 200
-"""The longest description of one right.
-
-Rights are truncated to this length and to RIGHTS_MAX per account, so that a page of a review fits in one record.
-"""
 
 
 class Holders:
     """Lists and revokes the access of accounts. It is stateless, and raises the errors of the control Raft group.
 
     `scope_of` takes an operator's name and key, and returns the buckets to which that operator is restricted.
+    `iter_object_rules` is the method of `AccessControl`.
     """
 
     def __init__(
-        self, meta: MetaClient, clock: Clock, access: GrantStore, scope_of: Callable[[str, bytes], Sequence[str]]
+        self,
+        meta: MetaClient,
+        clock: Clock,
+        access: GrantStore,
+        scope_of: Callable[[str, bytes], Sequence[str]],
+        iter_object_rules: Callable[[str], AsyncIterator[KeyRules]],
     ) -> None:
         self._meta, self._clock, self._access, self._scope_of = meta, clock, access, scope_of
+        self._iter_object_rules = iter_object_rules
 
     async def list_accounts(self) -> list[Entry]:
         """Returns the operators, users, roles and tokens that are enabled and not expired, with their rights."""
@@ -87,7 +91,10 @@ class Holders:
         return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
     async def list_all_access(self) -> list[Entry]:
-        """Returns each account with its access keys and bucket rights, plus an entry for any rights of EVERYONE."""
+        """Returns each account with its access keys and bucket rights, plus an entry for any rights of EVERYONE.
+
+        Raises as `iter_object_rules` does if the ACLs of some objects cannot be read.
+        """
         accounts, granted = await self.list_accounts(), await self._collect_bucket_rights()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
         owners = {key: holder.person async for key, holder in self._access.holders.each()}
@@ -106,7 +113,7 @@ class Holders:
                     *([] if account.kind == "operator" else [f"assigned to {person}"]),
                     *granted[f"person/{person}"],
                 ]
-            entries.append(replace(account, rights=_truncate_rights([*rights, *(f"key {key}" for key in keys)])))
+            entries.append(replace(account, rights=(*rights, *(f"key {key}" for key in keys))))
         return entries
 
     async def end(self, entry: Entry) -> None:
@@ -126,7 +133,6 @@ class Holders:
 
     async def _collect_bucket_rights(self) -> defaultdict[str, list[str]]:
         granted, view = defaultdict[str, list[str]](list), self._meta.view
-        with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
                 documents, as_minio = view.documents(row.name), stands_in_for_minio(view)
@@ -134,16 +140,27 @@ class Holders:
                 for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
                 if rules.ownership is not Ownership.ENFORCED:
-                    with_acls[f"user/{rules.owner}" if rules.block.ignore_public_acls else EVERYONE].append(row.name)
+                    for (holder, what), count in (await self._count_object_rights(row.name, rules)).items():
+                        granted[holder].append(f"{row.name}: {what} {counted(count, 'object')}")
                 await asyncio.sleep(0)
-        for holder, buckets in with_acls.items():  # it comes first, so that RIGHTS_MAX never hides it
-            effect = "make objects public" if holder == EVERYONE else "give other users access"
-            granted[holder].insert(0, f"not reviewed: object ACLs may {effect} in {join_first_few(buckets)}")
+        links = Counter([link.bucket async for link in iter_valid_links(view, self._clock.unix_ms())])
+        granted[EVERYONE] += [f"{bucket}: read via {counted(count, 'link')}" for bucket, count in sorted(links.items())]
         async for _, grant in self._access.grants.each():
             if not grant.is_over(self._clock.unix_ms()):
                 right = f"{grant.bucket}/{grant.prefix}: {grant.role} for {grant.purpose} via grant"
                 granted[f"person/{grant.person}"].append(right)
         return granted
+
+    async def _count_object_rights(self, bucket: str, rules: BucketRules) -> Counter[tuple[str, str]]:
+        """Counts the keys for each holder and right that the owner or the ACL of some version gives."""
+        counts = Counter[tuple[str, str]]()
+        async for stored in self._iter_object_rules(bucket):
+            rights = []
+            for found in filter(None, (stored.latest, *stored.earlier)):
+                rights += [(_to_holder(found.owner), "owns")] if found.owner != rules.owner else []
+                rights += [(holder, f"{what} via the ACL of") for holder, what in _list_acl(found.acl, rules)]
+            counts.update(dict.fromkeys(rights, 1))
+        return counts
 
     async def _list_enabled_keys(self, user: str) -> list[str]:
         keys = (await self._meta.read(ListAccessKeys(user=user), deadline=self._deadline())).keys
@@ -229,28 +246,25 @@ def _list_grants(bucket: str, rules: BucketRules) -> Iterator[tuple[str, str]]:
     Policy conditions and Deny statements are ignored, so the actual access may be narrower.
     """
     yield f"user/{rules.owner}", f"owns {bucket}" if rules.is_owner_granted else f"created {bucket}"
-    for grant in rules.acl:
-        right = f"{bucket}: {grant.permission.value} via ACL"
-        if not isinstance(grant.grantee, Group) and grant.grantee != rules.owner:
-            yield f"user/{grant.grantee}", right
-        elif grant.grantee in PUBLIC:
-            yield EVERYONE, right
+    yield from ((holder, f"{bucket}: {what} via ACL") for holder, what in _list_acl(rules.acl, rules))
     for statement in rules.policy.statements if rules.policy else ():
         if statement.allows:
-            principals, actions = (
-                statement.principals,
-                join_first_few(sorted(action.label for action in statement.actions), 3),
-            )
+            principals, labels = statement.principals, sorted(action.label for action in statement.actions)
+            actions = "s3:*" if statement.actions >= frozenset(match_actions("s3:*")) else ", ".join(labels)
             holders = (
                 [EVERYONE] if principals.everyone or principals.others else list(map(_to_holder, principals.users))
             )
             yield from ((holder, f"{bucket}: {actions} via bucket policy") for holder in holders)
 
 
+def _list_acl(acl: Acl, rules: BucketRules) -> Iterator[tuple[str, str]]:
+    """Yields (holder, permission) for the grants to others than the bucket's owner."""
+    for grant in acl:
+        if not isinstance(grant.grantee, Group) and grant.grantee != rules.owner:
+            yield _to_holder(grant.grantee), grant.permission.value
+        elif grant.grantee in PUBLIC and not rules.block.ignore_public_acls:
+            yield EVERYONE, grant.permission.value
+
+
 def _to_holder(principal: str) -> str:
     return principal if principal.startswith(ROLE) else f"user/{principal}"
-
-
-def _truncate_rights(rights: Sequence[str]) -> tuple[str, ...]:
-    rest = [f"and {len(rights) - RIGHTS_MAX:,} more"] if len(rights) > RIGHTS_MAX else []
-    return (*(right[:RIGHT_CHARACTERS_MAX] for right in rights[:RIGHTS_MAX]), *rest)

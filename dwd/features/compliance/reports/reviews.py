@@ -4,6 +4,7 @@ It also provides the compliance check access.review. It uses these records, wher
 
     review.head/N              the review without its entries; a single list call returns all reviews
     review.page/N/DRAFT/K      a page of the review's entries
+    review.page/N/DRAFT+/K     more rights of one entry, which do not fit into its page
 
 DRAFT is a random ID of one attempt to open the review. The pages are written first, and then the head record, which
 contains that ID. Pages of a failed attempt are therefore ignored.
@@ -14,9 +15,12 @@ revoking the same access never both succeed.
 
 from __future__ import annotations
 
+import json
+from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import count
 
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, SafetyRefused
@@ -55,6 +59,8 @@ from dwd.runtime.worker import Progress
 REVIEWS_KEPT = 100
 HOLDERS_MAX = 10_000
 PAGE_ENTRIES = 25
+ENTRY_RIGHTS_BYTES = 8_000
+PAGE_RIGHTS_BYTES = PAGE_ENTRIES * ENTRY_RIGHTS_BYTES
 DUE_SECONDS_DEFAULT = 14 * DAY_SECONDS
 DUE_SECONDS_MAX = 90 * DAY_SECONDS
 NOTE_CHARACTERS_MAX = 200
@@ -100,7 +106,7 @@ class Reviews:
         if head is None:
             hint = "see `dwctl compliance review history`"
             raise NotFound("review.not_found", f"access review {name[:32]!r} not found", hint=hint)
-        return head.value.review, _flatten_pages(await self._read_pages(head))
+        return head.value.review, await self._add_more_rights(head, _flatten_pages(await self._read_pages(head)))
 
     async def open(self, due_seconds: int, *, by: str) -> Review:
         """Opens a review of all current access. Raises InvalidArgument, AlreadyExists, Conflict."""
@@ -117,9 +123,7 @@ class Reviews:
         due_ms = now_ms + (due_seconds or DUE_SECONDS_DEFAULT) * 1000
         name, draft = f"r{int(last.id[1:]) + 1 if last else 1}", f"{self._meta.random_id():016x}"
         review = Review(id=name, by=by, opened_unix_ms=now_ms, due_unix_ms=due_ms, holders=len(entries))
-        for start in range(0, len(entries), PAGE_ENTRIES):
-            page = _Page(tuple(entries[start : start + PAGE_ENTRIES]))
-            await self._pages.put(f"{_to_record_name(name)}/{draft}/{zero_padded_name(start)}", page)
+        await self._write_pages(f"{_to_record_name(name)}/{draft}", entries)
         await self._heads.trim(REVIEWS_KEPT - 1, details=self._pages)
         await self._heads.put(_to_record_name(name), _Head(review=review, draft=draft), expected=ABSENT)
         await self._record_event(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
@@ -203,7 +207,7 @@ class Reviews:
             expired = sum(entry.decision is Decision.EXPIRED for entry in entries)
             remark = f": {expired} of {counted(len(entries), 'holder')} expired"
             review = await self._end_review(head, Stage.FINISHED, remark=remark)
-        return review, [entry for entry in entries if entry.holder in shown]
+        return review, await self._add_more_rights(head, [entry for entry in entries if entry.holder in shown])
 
     async def _revoke(self, review: Review, entry: Entry, in_force: set[tuple[str, int]]) -> Entry:
         if (entry.holder, entry.created) not in in_force:
@@ -268,8 +272,37 @@ class Reviews:
             "review.none_open", "no access review is open", hint="start one with `dwctl compliance review open`"
         )
 
+    async def _write_pages(self, prefix: str, entries: Sequence[Entry]) -> None:
+        numbers = map(zero_padded_name, count())
+        for start in range(0, len(entries), PAGE_ENTRIES):
+            page = []
+            for entry in entries[start : start + PAGE_ENTRIES]:
+                first, *others = _split_rights(entry.rights)
+                page.append(replace(entry, rights=first))
+                for rights in others:
+                    await self._pages.put(f"{prefix}+/{next(numbers)}", _Page((replace(entry, rights=rights),)))
+            await self._pages.put(f"{prefix}/{zero_padded_name(start)}", _Page(tuple(page)))
+
+    async def _add_more_rights(self, head: Kept[_Head], entries: Sequence[Entry]) -> list[Entry]:
+        rights = defaultdict[str, tuple[str, ...]](tuple)
+        async for record in self._pages.each(f"{head.name}/{head.value.draft}+/"):
+            rights[record.value.entries[0].holder] += record.value.entries[0].rights
+        return [replace(entry, rights=entry.rights + rights[entry.holder]) for entry in entries]
+
     async def _read_pages(self, head: Kept[_Head]) -> _Pages:
         return {record.name: record.value async for record in self._pages.each(f"{head.name}/{head.value.draft}/")}
+
+
+def _split_rights(rights: Sequence[str]) -> list[tuple[str, ...]]:
+    """Returns the rights that fit into the entry's page, and then the rest in pieces that each fit into a record."""
+    pieces, free_bytes = [list[str]()], ENTRY_RIGHTS_BYTES
+    for right in rights:
+        if (size := len(json.dumps(right) + ",")) > free_bytes:
+            pieces.append([])
+            free_bytes = PAGE_RIGHTS_BYTES
+        pieces[-1].append(right)
+        free_bytes -= size
+    return list(map(tuple, pieces))
 
 
 def _flatten_pages(pages: _Pages) -> list[Entry]:

@@ -26,7 +26,9 @@ def second_factors(context: FeatureContext) -> SecondFactors:
 @per_node
 def reviews_of(context: FeatureContext) -> Reviews:
     meta, clock = context.meta, context.clock
-    holders = Holders(meta, clock, grant_store(context), partial(scope_of, meta.view))
+    holders = Holders(
+        meta, clock, grant_store(context), partial(scope_of, meta.view), context.objects.access.iter_object_rules
+    )
     return Reviews(meta, clock, context.get(AuditContext).recorder, holders)
 
 

@@ -134,6 +134,26 @@ Global___ShowAccessRequest: _TypeAlias = ShowAccessRequest  # noqa: Y015
 class ShowAccessReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class Sha256Entry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     BUCKET_FIELD_NUMBER: _builtins.int
     OWNER_FIELD_NUMBER: _builtins.int
     OWNERSHIP_FIELD_NUMBER: _builtins.int
@@ -141,6 +161,7 @@ class ShowAccessReply(_message.Message):
     BLOCKED_FIELD_NUMBER: _builtins.int
     GRANTED_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     owner: _builtins.str
     ownership: _builtins.str
@@ -155,6 +176,10 @@ class ShowAccessReply(_message.Message):
 
     @_builtins.property
     def granted(self) -> _containers.RepeatedCompositeFieldContainer[Global___Granted]: ...
+    @_builtins.property
+    def sha256(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """What an edit passes as seen_sha256, for each of "policy", "acl", "ownership" and "block_public_access"."""
+
     def __init__(
         self,
         *,
@@ -165,10 +190,11 @@ class ShowAccessReply(_message.Message):
         blocked: _abc.Iterable[_builtins.str] | None = ...,
         granted: _abc.Iterable[Global___Granted] | None = ...,
         policy: _builtins.str = ...,
+        sha256: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "bucket", b"bucket", "granted", b"granted", "owner", b"owner", "ownership", b"ownership", "policy", b"policy", "public", b"public"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocked", b"blocked", "bucket", b"bucket", "granted", b"granted", "owner", b"owner", "ownership", b"ownership", "policy", b"policy", "public", b"public", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -214,16 +240,16 @@ class EffectiveGrant(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
-    """anonymous, directory/DN, operator/NAME, role/NAME, token/ID or user/NAME."""
+    """anonymous, authenticated (every user), directory/DN, link/ID, operator/NAME, role/NAME, token/ID or user/NAME."""
     login: _builtins.str
     """The directory login of a user, or the name of a token."""
     inactive: _builtins.str
     """Why the principal cannot use the grant now. Empty if it can."""
     bucket: _builtins.str
     key_pattern: _builtins.str
-    """The keys that the grant covers, with the wildcards * and ?."""
+    """The keys that the grant covers, with the wildcards * and ?, or one object's key."""
     source: _builtins.str
-    """ownership, administrator, policy, group, role, bucket-policy, acl, public, operator or iam-api."""
+    """ownership, administrator, policy, group, role, bucket-policy, acl, object, link, public, operator or iam-api."""
     reason: _builtins.str
     """Names the policy and the statement, if there is one."""
     @_builtins.property
@@ -271,7 +297,7 @@ class ListBucketGrantsRequest(_message.Message):
     after: _builtins.str
     """The next_after of the previous page."""
     limit: _builtins.int
-    """A page ends after the principal with which it has this many grants. Default and maximum: 2,000."""
+    """A page ends with the principal or key that reaches this many grants. Default and maximum: 2,000."""
     def __init__(
         self,
         *,
@@ -298,11 +324,11 @@ class ListBucketGrantsReply(_message.Message):
     """Empty on the last page."""
     @_builtins.property
     def grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___EffectiveGrant]:
-        """Sorted by principal. A public grant is listed only for anonymous."""
+        """Sorted by principal, and followed by the grants of single objects. A public grant is listed only for anonymous."""
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """What was not checked."""
+        """What was not checked. Only nodes before release 2.0 leave anything out."""
 
     def __init__(
         self,
@@ -331,7 +357,7 @@ class ListUserGrantsRequest(_message.Message):
     after: _builtins.str
     """The next_after of the previous page."""
     limit: _builtins.int
-    """A page ends after the bucket with which it has this many grants. Default and maximum: 2,000."""
+    """A page ends with the bucket or key that reaches this many grants. Default and maximum: 2,000."""
     def __init__(
         self,
         *,
@@ -383,7 +409,7 @@ class ListUserGrantsReply(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """What was not checked."""
+        """What was not checked. Only nodes before release 2.0 leave anything out."""
 
     def __init__(
         self,

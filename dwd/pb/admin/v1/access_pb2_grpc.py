@@ -85,14 +85,15 @@ class BucketAccessServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListBucketGrants(self, request, context):
-        """Lists everybody who can use a bucket, with the reasons. Errors: NotFound.
+        """Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs.
+        Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ListUserGrants(self, request, context):
-        """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound.
+        """Lists a user's credentials, and what the user can do in each bucket. Errors: those of ListBucketGrants.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

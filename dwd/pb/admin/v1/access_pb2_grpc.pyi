@@ -38,9 +38,11 @@ class BucketAccessStub:
     ShowAccess: _grpc.UnaryUnaryMultiCallable[_access_pb2.ShowAccessRequest, _access_pb2.ShowAccessReply]
     """Returns the access settings of a bucket. Errors: NotFound."""
     ListBucketGrants: _grpc.UnaryUnaryMultiCallable[_access_pb2.ListBucketGrantsRequest, _access_pb2.ListBucketGrantsReply]
-    """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+    """Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs.
+    Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.
+    """
     ListUserGrants: _grpc.UnaryUnaryMultiCallable[_access_pb2.ListUserGrantsRequest, _access_pb2.ListUserGrantsReply]
-    """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
+    """Lists a user's credentials, and what the user can do in each bucket. Errors: those of ListBucketGrants."""
     GetNewBuckets: _grpc.UnaryUnaryMultiCallable[_access_pb2.GetNewBucketsRequest, _access_pb2.NewBuckets]
     """Returns the default access settings for new buckets."""
     SetNewBuckets: _grpc.UnaryUnaryMultiCallable[_access_pb2.NewBuckets, _access_pb2.NewBuckets]
@@ -56,9 +58,11 @@ class BucketAccessAsyncStub(BucketAccessStub):
     ShowAccess: _aio.UnaryUnaryMultiCallable[_access_pb2.ShowAccessRequest, _access_pb2.ShowAccessReply]  # type: ignore[assignment]
     """Returns the access settings of a bucket. Errors: NotFound."""
     ListBucketGrants: _aio.UnaryUnaryMultiCallable[_access_pb2.ListBucketGrantsRequest, _access_pb2.ListBucketGrantsReply]  # type: ignore[assignment]
-    """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+    """Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs.
+    Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.
+    """
     ListUserGrants: _aio.UnaryUnaryMultiCallable[_access_pb2.ListUserGrantsRequest, _access_pb2.ListUserGrantsReply]  # type: ignore[assignment]
-    """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
+    """Lists a user's credentials, and what the user can do in each bucket. Errors: those of ListBucketGrants."""
     GetNewBuckets: _aio.UnaryUnaryMultiCallable[_access_pb2.GetNewBucketsRequest, _access_pb2.NewBuckets]  # type: ignore[assignment]
     """Returns the default access settings for new buckets."""
     SetNewBuckets: _aio.UnaryUnaryMultiCallable[_access_pb2.NewBuckets, _access_pb2.NewBuckets]  # type: ignore[assignment]
@@ -89,7 +93,9 @@ class BucketAccessServicer(metaclass=_abc_1.ABCMeta):
         request: _access_pb2.ListBucketGrantsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_access_pb2.ListBucketGrantsReply, _abc.Awaitable[_access_pb2.ListBucketGrantsReply]]:
-        """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+        """Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs.
+        Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.
+        """
 
     @_abc_1.abstractmethod
     def ListUserGrants(
@@ -97,7 +103,7 @@ class BucketAccessServicer(metaclass=_abc_1.ABCMeta):
         request: _access_pb2.ListUserGrantsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_access_pb2.ListUserGrantsReply, _abc.Awaitable[_access_pb2.ListUserGrantsReply]]:
-        """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
+        """Lists a user's credentials, and what the user can do in each bucket. Errors: those of ListBucketGrants."""
 
     @_abc_1.abstractmethod
     def GetNewBuckets(

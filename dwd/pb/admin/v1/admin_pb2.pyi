@@ -2760,6 +2760,7 @@ class IamDetails(_message.Message):
     DEFAULT_VERSION_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
     ANY_USER_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Empty means "/"."""
     description: _builtins.str
@@ -2768,6 +2769,8 @@ class IamDetails(_message.Message):
     """The ID of a policy's document. Empty means "v1"."""
     any_user: _builtins.bool
     """If true, every user may assume the role."""
+    sha256: _builtins.str
+    """What SetIamDetails takes as seen_sha256. It is ignored in a request."""
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Groups have none."""
@@ -2790,10 +2793,11 @@ class IamDetails(_message.Message):
         default_version: _builtins.str = ...,
         versions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         any_user: _builtins.bool = ...,
+        sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "sha256", b"sha256", "tags", b"tags", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

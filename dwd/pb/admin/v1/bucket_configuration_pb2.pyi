@@ -73,20 +73,32 @@ class SetBucketPolicyRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     DOCUMENT_FIELD_NUMBER: _builtins.int
     ALLOW_PUBLIC_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
+    SEEN_BLOCK_SHA256_FIELD_NUMBER: _builtins.int
+    KEEP_BLOCK_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     document: _builtins.str
     allow_public: _builtins.bool
-    """If the policy is public, first turns off BlockPublicPolicy and RestrictPublicBuckets."""
+    """Required for a public policy, unless keep_block is set. Turns off BlockPublicPolicy and RestrictPublicBuckets."""
+    seen_sha256: _builtins.str
+    """The policy that this one replaces: its policy_sha256, or "*" for any. Empty means that there is none."""
+    seen_block_sha256: _builtins.str
+    """The same for the public access block, if allow_public changes it."""
+    keep_block: _builtins.bool
+    """Without allow_public, leaves the public access block as it is, and lets it alone decide."""
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         document: _builtins.str = ...,
         allow_public: _builtins.bool = ...,
+        seen_sha256: _builtins.str = ...,
+        seen_block_sha256: _builtins.str = ...,
+        keep_block: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_public", b"allow_public", "bucket", b"bucket", "document", b"document"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_public", b"allow_public", "bucket", b"bucket", "document", b"document", "keep_block", b"keep_block", "seen_block_sha256", b"seen_block_sha256", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -106,6 +118,8 @@ class BucketConfigurationInfo(_message.Message):
     CORS_FIELD_NUMBER: _builtins.int
     TAGGING_FIELD_NUMBER: _builtins.int
     MIGRATION_FIELD_NUMBER: _builtins.int
+    POLICY_SHA256_FIELD_NUMBER: _builtins.int
+    BLOCK_SHA256_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     versioning: _builtins.str
     """One of "off", "enabled" or "suspended"."""
@@ -120,6 +134,10 @@ class BucketConfigurationInfo(_message.Message):
     tagging: _builtins.str
     migration: _builtins.str
     """The progress of `dwctl migrate`: "copying from URL" or "finished from URL"."""
+    policy_sha256: _builtins.str
+    """What SetBucketPolicy takes as seen_sha256."""
+    block_sha256: _builtins.str
+    """What it takes as seen_block_sha256."""
     def __init__(
         self,
         *,
@@ -133,10 +151,12 @@ class BucketConfigurationInfo(_message.Message):
         cors: _builtins.str = ...,
         tagging: _builtins.str = ...,
         migration: _builtins.str = ...,
+        policy_sha256: _builtins.str = ...,
+        block_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "cors", b"cors", "lifecycle", b"lifecycle", "migration", b"migration", "object_lock", b"object_lock", "policy", b"policy", "retention_days", b"retention_days", "retention_mode", b"retention_mode", "tagging", b"tagging", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block_sha256", b"block_sha256", "bucket", b"bucket", "cors", b"cors", "lifecycle", b"lifecycle", "migration", b"migration", "object_lock", b"object_lock", "policy", b"policy", "policy_sha256", b"policy_sha256", "retention_days", b"retention_days", "retention_mode", b"retention_mode", "tagging", b"tagging", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

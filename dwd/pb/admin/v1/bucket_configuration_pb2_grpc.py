@@ -76,7 +76,8 @@ class BucketConfigurationServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetBucketPolicy(self, request, context):
-        """Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.
+        """Replaces the bucket policy, or removes it if the document is empty. If that ends a public policy, the public access
+        block is turned on again. Errors: InvalidArgument, NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,7 +38,9 @@ class BucketConfigurationStub:
     SetBucketConfiguration: _grpc.UnaryUnaryMultiCallable[_bucket_configuration_pb2.BucketDocumentRequest, _bucket_configuration_pb2.BucketConfigurationInfo]
     """Replaces one document. Errors: InvalidArgument, NotFound, Conflict."""
     SetBucketPolicy: _grpc.UnaryUnaryMultiCallable[_bucket_configuration_pb2.SetBucketPolicyRequest, _bucket_configuration_pb2.BucketConfigurationInfo]
-    """Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound."""
+    """Replaces the bucket policy, or removes it if the document is empty. If that ends a public policy, the public access
+    block is turned on again. Errors: InvalidArgument, NotFound, Conflict.
+    """
     CheckDocument: _grpc.UnaryUnaryMultiCallable[_bucket_configuration_pb2.BucketDocumentRequest, _bucket_configuration_pb2.CheckDocumentReply]
     """Checks the form of a document, and changes nothing. The bucket need not exist. The kind can also be "policy" or
     "iam-policy".
@@ -54,7 +56,9 @@ class BucketConfigurationAsyncStub(BucketConfigurationStub):
     SetBucketConfiguration: _aio.UnaryUnaryMultiCallable[_bucket_configuration_pb2.BucketDocumentRequest, _bucket_configuration_pb2.BucketConfigurationInfo]  # type: ignore[assignment]
     """Replaces one document. Errors: InvalidArgument, NotFound, Conflict."""
     SetBucketPolicy: _aio.UnaryUnaryMultiCallable[_bucket_configuration_pb2.SetBucketPolicyRequest, _bucket_configuration_pb2.BucketConfigurationInfo]  # type: ignore[assignment]
-    """Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound."""
+    """Replaces the bucket policy, or removes it if the document is empty. If that ends a public policy, the public access
+    block is turned on again. Errors: InvalidArgument, NotFound, Conflict.
+    """
     CheckDocument: _aio.UnaryUnaryMultiCallable[_bucket_configuration_pb2.BucketDocumentRequest, _bucket_configuration_pb2.CheckDocumentReply]  # type: ignore[assignment]
     """Checks the form of a document, and changes nothing. The bucket need not exist. The kind can also be "policy" or
     "iam-policy".
@@ -85,7 +89,9 @@ class BucketConfigurationServicer(metaclass=_abc_1.ABCMeta):
         request: _bucket_configuration_pb2.SetBucketPolicyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_bucket_configuration_pb2.BucketConfigurationInfo, _abc.Awaitable[_bucket_configuration_pb2.BucketConfigurationInfo]]:
-        """Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound."""
+        """Replaces the bucket policy, or removes it if the document is empty. If that ends a public policy, the public access
+        block is turned on again. Errors: InvalidArgument, NotFound, Conflict.
+        """
 
     @_abc_1.abstractmethod
     def CheckDocument(

@@ -275,6 +275,7 @@ class SetBucketSettingRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     CONTENT_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     name: _builtins.str
     """One of "acl", "block_public_access", "encryption_options", "lifecycle", "logging", "notifications", "ownership",
@@ -282,16 +283,21 @@ class SetBucketSettingRequest(_message.Message):
     """
     content: _builtins.str
     """The bucket's entry of a cluster file, in JSON."""
+    seen_sha256: _builtins.str
+    """For "acl", "block_public_access" and "ownership", the value that this one replaces: sha256[name] of ShowAccess, or
+    "*" for any. Empty means the private default.
+    """
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         name: _builtins.str = ...,
         content: _builtins.str = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "content", b"content", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "content", b"content", "name", b"name", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -84,7 +84,7 @@ class ClusterFileServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetBucketSetting(self, request, context):
-        """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound.
+        """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -42,7 +42,7 @@ class ClusterFileStub:
     Errors: PermissionDenied, SafetyRefused, Conflict, and those of the calls.
     """
     SetBucketSetting: _grpc.UnaryUnaryMultiCallable[_cluster_file_pb2.SetBucketSettingRequest, _cluster_file_pb2.SetBucketSettingReply]
-    """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound."""
+    """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound, Conflict."""
 
 @_typing.type_check_only
 class ClusterFileAsyncStub(ClusterFileStub):
@@ -58,7 +58,7 @@ class ClusterFileAsyncStub(ClusterFileStub):
     Errors: PermissionDenied, SafetyRefused, Conflict, and those of the calls.
     """
     SetBucketSetting: _aio.UnaryUnaryMultiCallable[_cluster_file_pb2.SetBucketSettingRequest, _cluster_file_pb2.SetBucketSettingReply]  # type: ignore[assignment]
-    """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound."""
+    """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound, Conflict."""
 
 class ClusterFileServicer(metaclass=_abc_1.ABCMeta):
     """Any node can serve these calls."""
@@ -95,6 +95,6 @@ class ClusterFileServicer(metaclass=_abc_1.ABCMeta):
         request: _cluster_file_pb2.SetBucketSettingRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_cluster_file_pb2.SetBucketSettingReply, _abc.Awaitable[_cluster_file_pb2.SetBucketSettingReply]]:
-        """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound."""
+        """Changes a bucket setting that otherwise only the S3 API offers. Errors: InvalidArgument, NotFound, Conflict."""
 
 def add_ClusterFileServicer_to_server(servicer: ClusterFileServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

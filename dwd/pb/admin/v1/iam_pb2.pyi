@@ -45,9 +45,12 @@ class SetIamDetailsRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     KIND_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     kind: _builtins.str
     """"user", "group", "role" or "policy"."""
+    seen_sha256: _builtins.str
+    """The details that these replace: their sha256, or "*" for any. Empty means that there are none."""
     @_builtins.property
     def details(self) -> _admin_pb2.IamDetails: ...
     def __init__(
@@ -56,10 +59,11 @@ class SetIamDetailsRequest(_message.Message):
         name: _builtins.str = ...,
         kind: _builtins.str = ...,
         details: _admin_pb2.IamDetails | None = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "kind", b"kind", "name", b"name", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -168,10 +172,13 @@ class IamPolicy(_message.Message):
     ABSENT_KEYS_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
     LOST_OWN_BUCKETS_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """The policy in JSON, as it was submitted."""
     built_in: _builtins.bool
+    sha256: _builtins.str
+    """What an edit of the document passes as seen_sha256. Only GetIamPolicy and PutIamPolicy set it."""
     @_builtins.property
     def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The users that the policy is attached to."""
@@ -204,10 +211,11 @@ class IamPolicy(_message.Message):
         absent_keys: _abc.Iterable[_builtins.str] | None = ...,
         details: _admin_pb2.IamDetails | None = ...,
         lost_own_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "roles", b"roles", "sha256", b"sha256", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -219,18 +227,22 @@ class PutIamPolicyRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     DOCUMENT_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """An IAM policy in JSON, without Principal."""
+    seen_sha256: _builtins.str
+    """The document that this one replaces: the policy's sha256, or "*" for any. Empty creates the policy."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         document: _builtins.str = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["document", b"document", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["document", b"document", "name", b"name", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -298,9 +310,12 @@ class IamGroup(_message.Message):
     INLINE_POLICIES_FIELD_NUMBER: _builtins.int
     DISABLED_FIELD_NUMBER: _builtins.int
     LOST_OWN_BUCKETS_FIELD_NUMBER: _builtins.int
+    DETAILS_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     disabled: _builtins.bool
     """Its policies do not apply. Only a store that stands in for MinIO allows this."""
+    details_sha256: _builtins.str
+    """What SetIamDetails takes as seen_sha256. Empty if the group has no details."""
     @_builtins.property
     def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -322,10 +337,11 @@ class IamGroup(_message.Message):
         inline_policies: _abc.Iterable[_builtins.str] | None = ...,
         disabled: _builtins.bool | None = ...,
         lost_own_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        details_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled", "inline_policies", b"inline_policies", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "details_sha256", b"details_sha256", "disabled", b"disabled", "inline_policies", b"inline_policies", "lost_own_buckets", b"lost_own_buckets", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__disabled: _TypeAlias = _typing.Literal["disabled"]  # noqa: Y015
     _WhichOneofArgType__disabled: _TypeAlias = _typing.Literal["_disabled", b"_disabled"]  # noqa: Y015
@@ -398,6 +414,7 @@ class IamRole(_message.Message):
     CLAIMS_FIELD_NUMBER: _builtins.int
     SECONDS_MAX_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    CLAIMS_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     arn: _builtins.str
     """What clients pass as RoleArn."""
@@ -406,6 +423,8 @@ class IamRole(_message.Message):
     """The OIDC provider whose tokens may assume it."""
     seconds_max: _builtins.int
     """The longest session."""
+    claims_sha256: _builtins.str
+    """What an edit of the claims passes as seen_sha256. Empty if there are none."""
     @_builtins.property
     def policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -430,10 +449,11 @@ class IamRole(_message.Message):
         claims: _abc.Iterable[_builtins.str] | None = ...,
         seconds_max: _builtins.int = ...,
         details: _admin_pb2.IamDetails | None = ...,
+        claims_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arn", b"arn", "claims", b"claims", "details", b"details", "enabled", b"enabled", "name", b"name", "policies", b"policies", "provider", b"provider", "seconds_max", b"seconds_max", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arn", b"arn", "claims", b"claims", "claims_sha256", b"claims_sha256", "details", b"details", "enabled", b"enabled", "name", b"name", "policies", b"policies", "provider", b"provider", "seconds_max", b"seconds_max", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -490,12 +510,15 @@ class SetIamRoleRequest(_message.Message):
     REMOVE_USERS_FIELD_NUMBER: _builtins.int
     CLAIMS_FIELD_NUMBER: _builtins.int
     SECONDS_MAX_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     """Disabling a role also revokes its sessions."""
     revoke_sessions: _builtins.bool
     seconds_max: _builtins.int
     """0 leaves it unchanged."""
+    seen_sha256: _builtins.str
+    """With claims, those that they replace: the role's claims_sha256, or "*" for any."""
     @_builtins.property
     def add_users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -514,10 +537,11 @@ class SetIamRoleRequest(_message.Message):
         remove_users: _abc.Iterable[_builtins.str] | None = ...,
         claims: _abc.Iterable[_builtins.str] | None = ...,
         seconds_max: _builtins.int = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "enabled", b"enabled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "add_users", b"add_users", "claims", b"claims", "enabled", b"enabled", "name", b"name", "remove_users", b"remove_users", "revoke_sessions", b"revoke_sessions", "seconds_max", b"seconds_max"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "add_users", b"add_users", "claims", b"claims", "enabled", b"enabled", "name", b"name", "remove_users", b"remove_users", "revoke_sessions", b"revoke_sessions", "seconds_max", b"seconds_max", "seen_sha256", b"seen_sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
     _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015

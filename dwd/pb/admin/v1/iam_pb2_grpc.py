@@ -153,7 +153,7 @@ class IamServicer:
     """
 
     def PutIamPolicy(self, request, context):
-        """Creates a policy, or replaces its document. Errors: InvalidArgument.
+        """Creates a policy, or replaces its document. Errors: InvalidArgument, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -244,7 +244,7 @@ class IamServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetIamRole(self, request, context):
-        """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound.
+        """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -258,8 +258,8 @@ class IamServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetIamDetails(self, request, context):
-        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
-        active version 21 in every region. Errors: InvalidArgument, NotFound.
+        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. Errors:
+        InvalidArgument, NotFound, Conflict.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

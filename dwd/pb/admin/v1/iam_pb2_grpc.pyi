@@ -35,7 +35,7 @@ class IamStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> IamAsyncStub: ...
     PutIamPolicy: _grpc.UnaryUnaryMultiCallable[_iam_pb2.PutIamPolicyRequest, _iam_pb2.IamPolicy]
-    """Creates a policy, or replaces its document. Errors: InvalidArgument."""
+    """Creates a policy, or replaces its document. Errors: InvalidArgument, Conflict."""
     GetIamPolicy: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamPolicy]
     """Returns a policy with its document. Errors: NotFound."""
     ListIamPolicies: _grpc.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListIamPoliciesReply]
@@ -61,12 +61,12 @@ class IamStub:
     GetIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamRole]
     """Returns one role."""
     SetIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.SetIamRoleRequest, _iam_pb2.IamRole]
-    """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
+    """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound, Conflict."""
     DeleteIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]
     """Deletes a role, which ends its sessions. Errors: NotFound."""
     SetIamDetails: _grpc.UnaryUnaryMultiCallable[_iam_pb2.SetIamDetailsRequest, _admin_pb2.IamDetails]
-    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
-    active version 21 in every region. Errors: InvalidArgument, NotFound.
+    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. Errors:
+    InvalidArgument, NotFound, Conflict.
     """
     PutOidcProvider: _grpc.UnaryUnaryMultiCallable[_iam_pb2.OidcProvider, _iam_pb2.OidcProvider]
     """Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument."""
@@ -91,7 +91,7 @@ class IamAsyncStub(IamStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     PutIamPolicy: _aio.UnaryUnaryMultiCallable[_iam_pb2.PutIamPolicyRequest, _iam_pb2.IamPolicy]  # type: ignore[assignment]
-    """Creates a policy, or replaces its document. Errors: InvalidArgument."""
+    """Creates a policy, or replaces its document. Errors: InvalidArgument, Conflict."""
     GetIamPolicy: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamPolicy]  # type: ignore[assignment]
     """Returns a policy with its document. Errors: NotFound."""
     ListIamPolicies: _aio.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListIamPoliciesReply]  # type: ignore[assignment]
@@ -117,12 +117,12 @@ class IamAsyncStub(IamStub):
     GetIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.IamRole]  # type: ignore[assignment]
     """Returns one role."""
     SetIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.SetIamRoleRequest, _iam_pb2.IamRole]  # type: ignore[assignment]
-    """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
+    """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound, Conflict."""
     DeleteIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]  # type: ignore[assignment]
     """Deletes a role, which ends its sessions. Errors: NotFound."""
     SetIamDetails: _aio.UnaryUnaryMultiCallable[_iam_pb2.SetIamDetailsRequest, _admin_pb2.IamDetails]  # type: ignore[assignment]
-    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
-    active version 21 in every region. Errors: InvalidArgument, NotFound.
+    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. Errors:
+    InvalidArgument, NotFound, Conflict.
     """
     PutOidcProvider: _aio.UnaryUnaryMultiCallable[_iam_pb2.OidcProvider, _iam_pb2.OidcProvider]  # type: ignore[assignment]
     """Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument."""
@@ -150,7 +150,7 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         request: _iam_pb2.PutIamPolicyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.IamPolicy, _abc.Awaitable[_iam_pb2.IamPolicy]]:
-        """Creates a policy, or replaces its document. Errors: InvalidArgument."""
+        """Creates a policy, or replaces its document. Errors: InvalidArgument, Conflict."""
 
     @_abc_1.abstractmethod
     def GetIamPolicy(
@@ -254,7 +254,7 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         request: _iam_pb2.SetIamRoleRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.IamRole, _abc.Awaitable[_iam_pb2.IamRole]]:
-        """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
+        """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound, Conflict."""
 
     @_abc_1.abstractmethod
     def DeleteIamRole(
@@ -270,8 +270,8 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         request: _iam_pb2.SetIamDetailsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.IamDetails, _abc.Awaitable[_admin_pb2.IamDetails]]:
-        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
-        active version 21 in every region. Errors: InvalidArgument, NotFound.
+        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. Errors:
+        InvalidArgument, NotFound, Conflict.
         """
 
     @_abc_1.abstractmethod

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 from fnmatch import fnmatchcase
+from functools import partial
 from itertools import product
 
 import pytest
 
-from dwd.base.errors import NotFound
+from dwd.base.errors import NotFound, Unavailable
+from dwd.meta.core.shard.queries import ListVersions
+from dwd.objects import object_access
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, decide_access
 from dwd.objects.access.document import read_policy
@@ -17,7 +20,7 @@ from dwd.objects.access.rights import Rights
 from dwd.objects.authorisation import build_access_request
 from dwd.objects.values import Caller
 from dwd.runtime.turns import run_in_steps
-from tests.support.fakes.iam import iam_world, policy
+from tests.support.fakes.iam import OK, iam_world, policy, share
 
 RULES = BucketRules(owner="owner")
 OFFICE = {"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}
@@ -92,6 +95,8 @@ async def test_every_source_is_listed_on_pages_of_any_size(tmp_path):
         public = policy(("Allow", "GetObject", "one/a/*"), Principal="*")
         await owner.call("put_bucket_policy", Bucket="one", Policy=public)
         await world.admin("SetUser", name="ann", enabled=False)
+        for key in ("b/k", "c"):
+            await owner.call("put_object", Bucket="one", Key=key, GrantWriteACP="id=ann")
 
         whole = await world.admin("ListBucketGrants", bucket="one")
         assert [(grant.principal, grant.source, *grant.access) for grant in whole.grants] == [
@@ -103,9 +108,10 @@ async def test_every_source_is_listed_on_pages_of_any_size(tmp_path):
             ("user/ann", "role", "write"),
             ("user/owner", "ownership", "list", "read", "write", "delete", "administer"),
             ("user/owner", "policy", "read"),
+            ("user/ann", "object", "administer"),
+            ("user/ann", "object", "administer"),
         ]
         assert {grant.principal for grant in whole.grants if grant.inactive} == {"user/ann"}
-        assert "single objects were not checked" in whole.notes[0]
         own = await world.admin("ListUserGrants", user="ann")
         assert (own.inactive, own.access_keys) == ("the user is disabled", [ann.key])
         assert [grant.source for grant in own.grants if grant.bucket == "two"] == ["group", "role"]
@@ -125,3 +131,64 @@ async def test_every_source_is_listed_on_pages_of_any_size(tmp_path):
 async def test_home_folders_are_listed_for_members_who_have_not_signed_in():
     _, (grant,) = await review(statement("Allow", "one/${ldap:username}/*"), user=ANY_MEMBER)
     assert grant.conditions == ("if the resource is one/${ldap:username}/*",)
+
+
+async def list_grants(world, *sources):
+    grants = (await world.admin("ListBucketGrants", bucket="one")).grants
+    return [(grant.principal, grant.key_pattern, *grant.access) for grant in grants if grant.source in sources]
+
+
+async def test_acls_and_owners_of_all_versions_are_listed(tmp_path, monkeypatch):
+    monkeypatch.setattr(object_access, "ListVersions", partial(ListVersions, limit=2))
+    async with iam_world(tmp_path) as world:
+        ann, owner = await world.user("ann"), await world.key("owner")
+        await owner.call("delete_public_access_block", Bucket="one")
+        await owner.call("delete_bucket_ownership_controls", Bucket="one")
+        await owner.call("put_bucket_versioning", Bucket="one", VersioningConfiguration={"Status": "Enabled"})
+        await owner.call("put_bucket_acl", Bucket="one", GrantWrite="id=ann")
+        await owner.call("put_bucket_policy", Bucket="one", Policy=policy(("Deny", "Get*", "one/no"), Principal="*"))
+        for key, acl in [("no", "public-read"), ("old", "public-read"), *[("old", "private")] * 3]:
+            await owner.call("put_object", Bucket="one", Key=key, ACL=acl)
+        await owner.call("put_object", Bucket="one", Key="users", ACL="authenticated-read")
+        await ann.put("one/anns")
+        private = [("user/ann", "anns", "read", "administer")]
+        assert await list_grants(world, "object", "public") == [
+            *private,
+            ("anonymous", "old", "read"),
+            ("authenticated", "users", "read"),
+        ]
+        assert [await ann.get(f"one/{key}") == OK for key in ("anns", "no", "users")] == [True, False, True]
+        own = (await world.admin("ListUserGrants", user="ann")).grants
+        assert [grant.key_pattern for grant in own if grant.source == "object"] == ["anns", "old", "users"]
+
+        block = {"IgnorePublicAcls": True}
+        await owner.call("put_public_access_block", Bucket="one", PublicAccessBlockConfiguration=block)
+        assert await list_grants(world, "object", "public") == private
+
+
+async def test_review_fails_when_objects_with_acls_cannot_be_listed(tmp_path, monkeypatch):
+    async def refuse(*_arguments, **_options):
+        raise Unavailable("restore.not_here_yet", "it is being restored")
+
+    monkeypatch.setattr(object_access, "require_listable_prefix", refuse)
+    async with iam_world(tmp_path) as world:
+        assert await list_grants(world, "ownership")
+        await (await world.key("owner")).call("delete_bucket_ownership_controls", Bucket="one")
+        for method, fields in (("ListBucketGrants", {"bucket": "one"}), ("ListUserGrants", {"user": "owner"})):
+            with pytest.raises(Unavailable):
+                await world.admin(method, **fields)
+
+
+async def test_link_is_listed_until_it_ends(tmp_path):
+    async with iam_world(tmp_path) as world:
+        owner = await world.key("owner")
+        revoked, short, long = [await share(world, "one", "a/k", seconds) for seconds in (900, 60, 901)]
+        await share(world, "two", "a/k")
+        await world.admin("UnshareObject", link_id=revoked.link_id)
+        assert set(await list_grants(world, "link")) == {
+            (f"link/{one.link_id}", "a/k", "read") for one in (short, long)
+        }
+        world.clock.seconds += 100
+        assert await list_grants(world, "link") == [(f"link/{long.link_id}", "a/k", "read")]
+        await world.admin("DeleteAccessKey", id=owner.key)
+        assert await list_grants(world, "link") == []

@@ -10,11 +10,11 @@ import pytest
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.browsing import BrowsingServicer
 from dwd.api.console.forms import cors, lifecycle, tags
-from dwd.api.console.forms.fields import hash_document
 from dwd.api.s3.core.cors import CorsRule
 from dwd.api.s3.core.tagging import tags_document
 from dwd.api.s3.rpc.bucket_configuration import BucketConfigurationServicer
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.seen import hash_seen
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.objects.core.lifecycle_rules import Filter, Move, Rule, Tag, When
@@ -99,21 +99,12 @@ async def test_document_is_kept_when_it_changes_during_or_before_a_save(tmp_path
 
         monkeypatch.setattr(objects, "set_document", store_second)
         request = BucketDocumentRequest(
-            bucket="one", kind="tagging", document=tags_document({"by": "me"}), seen_sha256=hash_document("")
+            bucket="one", kind="tagging", document=tags_document({"by": "me"}), seen_sha256=hash_seen("")
         )
         for message in ("modified concurrently", "since it was read"):
             with pytest.raises(Conflict, match=message):
                 await BucketConfigurationServicer(objects, OPERATOR, soon).SetBucketConfiguration(request, None)
         assert await objects.document(OPERATOR, "one", "tagging", deadline=soon()) == b"by=other"
-
-
-async def test_document_is_saved_through_an_implementation_without_replaces(tmp_path, monkeypatch):
-    async with iam_world(tmp_path) as world:
-        objects, store = world.node.service, world.node.service.set_document
-        monkeypatch.setattr(objects, "set_document", lambda *target, deadline: store(*target, deadline=deadline))
-        request = BucketDocumentRequest(bucket="one", kind="tagging", document=tags_document({"by": "me"}))
-        await BucketConfigurationServicer(objects, OPERATOR, soon).SetBucketConfiguration(request, None)
-        assert await objects.document(OPERATOR, "one", "tagging", deadline=soon()) == b"by=me"
 
 
 async def test_null_version_is_deleted_only_as_it_was_listed(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ REFUSED = ({}, {"amr": ["pwd"], "acr": "1"}, {"amr": ["otp"]}, {"amr": "no-mfa"}
 async def test_sign_in_needs_one_of_the_second_factors(tmp_path: Path) -> None:
     async with object_node(tmp_path) as node:
         sign_on = SingleSignOn(context := admin_context(node))
-        await iam.put_entity(context, Entity.PROVIDER, "corp", {ISSUER: "https://localhost"})
+        await iam.create_entity(context, Entity.PROVIDER, "corp", {ISSUER: "https://localhost"})
         await sign_on.enable("corp", "dwd", ["admin:sub=ann"], [], by="op", second_factors=FACTORS)
         for claims in ACCEPTED:
             await sign_on.sign_in(sign_on.provider("corp"), {"sub": "ann", **claims})

@@ -13,7 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 from botocore.handlers import json_decode_policies
 
-from dwd.api.admin.iam import put_entity
+from dwd.api.admin.iam import create_entity
 from dwd.api.admin.kinds.iam import RoleEntry
 from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
@@ -121,7 +121,7 @@ async def test_role_that_a_directory_person_may_assume_can_be_deleted(world: Wor
 
 async def test_stored_policy_that_is_now_refused_can_get_a_new_version(world: World, iam: Iam) -> None:
     old, arn = policy(("Deny", "*", "one/${aws:username}")).replace("2012", "2008"), ARN + "policy/old"
-    await put_entity(world.context, Entity.POLICY, "old", {"document": old})
+    await create_entity(world.context, Entity.POLICY, "old", {"document": old})
     assert await iam.create_policy_version(PolicyArn=arn, PolicyDocument=old) == MALFORMED
     assert "PolicyVersion" in await iam.create_policy_version(PolicyArn=arn, PolicyDocument=READ, SetAsDefault=True)
 

@@ -29,7 +29,9 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 async def deny(world: World, action: str, **condition: object) -> list[str]:
-    saved = await world.admin("PutIamPolicy", name="p", document=policy(("Deny", action, "*"), Condition=condition))
+    saved = await world.admin(
+        "PutIamPolicy", name="p", document=policy(("Deny", action, "*"), Condition=condition), seen_sha256="*"
+    )
     await world.admin("AttachIamPolicy", name="p", users=["owner"])
     return list(saved.absent_keys)
 

@@ -31,7 +31,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 
 async def attach(world: World, user: str, *statements: tuple[str, str, str], **more: object) -> None:
-    await world.admin("PutIamPolicy", name=f"of-{user}", document=policy(*statements, **more))
+    await world.admin("PutIamPolicy", name=f"of-{user}", document=policy(*statements, **more), seen_sha256="*")
     await world.admin("AttachIamPolicy", name=f"of-{user}", users=[user])
 
 

@@ -219,7 +219,9 @@ async def test_claims_count_as_providers_issue_them(world: World, provider: Prov
     assert await exchange(world, provider.token() + "\r\n") == OK
     with pytest.raises(ClientError, match=f"'https://other'.*'{provider.issuer}'"):
         await Client(world, "", "").call(WEB, **ROLE, WebIdentityToken=provider.token(iss="https://other"))
-    await world.admin("SetIamRole", name="etl", claims=["email=*@example.com", "kubernetes.io.pod.name=etl"])
+    await world.admin(
+        "SetIamRole", name="etl", claims=["email=*@example.com", "kubernetes.io.pod.name=etl"], seen_sha256="*"
+    )
     claims = {"email": "ann@example.com", "kubernetes.io": {"pod": {"name": "etl"}}}
     for proof, outcome in (
         ({"email_verified": True}, OK),

@@ -33,7 +33,8 @@ from dwd.meta.core.control.queries import ListUsers
 from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.keyring import new_keyring
-from dwd.objects.access.stored_format import BLOCK, OWNERSHIP, POLICY, REMOVED
+from dwd.objects.access.stored_format import POLICY
+from tests.support.fakes.iam import iam_world, share
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLUSTER, soon
@@ -42,10 +43,10 @@ SCOPE = Scope(framework=Framework.SOC2)
 
 
 class Desk:
-    def __init__(self, meta: MetaClient, clock: ManualClock) -> None:
+    def __init__(self, meta: MetaClient, clock: ManualClock, iter_object_rules: Any = None) -> None:
         self.meta, self.clock, self.trail = meta, clock, MemoryAuditLog()
         self.access = GrantStore(meta=meta, clock=clock, ring=new_keyring())
-        holders = Holders(meta, clock, self.access, partial(scopes.scope_of, meta.view))
+        holders = Holders(meta, clock, self.access, partial(scopes.scope_of, meta.view), iter_object_rules)
         self.reviews = Reviews(meta, clock, self.trail, holders)
         self.watch = ReviewWatch(self.reviews, meta, clock, CLUSTER)
 
@@ -223,14 +224,30 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     assert rights["everyone"] == ("charts: s3:GetObject via bucket policy",)
 
 
-async def test_list_names_the_buckets_in_which_object_acls_give_access(desk: Desk) -> None:
-    for bucket, kinds in (("plain", [BLOCK]), ("shared", [OWNERSHIP]), ("open", [OWNERSHIP, BLOCK])):
-        await desk.do(CreateBucket(name=bucket, owner="alice", profile="auto"))
-        for kind in kinds:
-            await desk.meta.set_bucket_document(bucket, kind, REMOVED, fenced=False, deadline=soon())
-    rights = {one.holder: one.rights for one in await desk.reviews.holders.list_all_access()}
-    assert rights["everyone"] == ("not reviewed: object ACLs may make objects public in open",)
-    assert rights["user/alice"][1] == "not reviewed: object ACLs may give other users access in shared"
+async def test_list_counts_the_objects_and_links_that_give_access(tmp_path) -> None:
+    async with iam_world(tmp_path) as world:
+        owner, _ = await world.key("owner"), await world.user("ann")
+        await owner.call("delete_public_access_block", Bucket="one")
+        await owner.call("delete_bucket_ownership_controls", Bucket="one")
+        await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantReadACP="id=ann")
+        for key in ("c", "d"):
+            await owner.call("put_object", Bucket="one", Key=key, ACL="public-read")
+        await share(world, "two", "a/k")
+        desk = Desk(world.node.meta, world.clock, world.node.service.access.iter_object_rules)
+        rights = {entry.holder: entry.rights for entry in await desk.reviews.holders.list_all_access()}
+        assert rights["everyone"] == ("one: READ via the ACL of 2 objects", "two: read via 1 link")
+        assert "one: READ_ACP via the ACL of 1 object" in rights["user/ann"]
+
+
+async def test_review_keeps_every_right_of_a_holder_with_many(desk: Desk, monkeypatch) -> None:
+    monkeypatch.setattr(keeping, "ENTRY_RIGHTS_BYTES", 100)
+    monkeypatch.setattr(keeping, "PAGE_RIGHTS_BYTES", 60)
+    await desk.do(*(CreateBucket(name=f"bucket-{number}", owner="alice", profile="auto") for number in range(45)))
+    live = await desk.reviews.holders.list_all_access()
+    await desk.reviews.open(0, by="ann")
+    assert (await desk.reviews.get_with_entries("r1"))[1] == live
+    _, (alice,) = await desk.reviews.attest(frozenset({"user/alice"}), note="", by="ann")
+    assert sum("bucket-" in right for right in alice.rights) == 45
 
 
 async def test_list_tells_the_buckets_to_which_an_operator_is_confined(desk: Desk) -> None:
