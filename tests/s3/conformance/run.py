@@ -157,6 +157,8 @@ def user(running: Cluster, name: str) -> dict[str, str]:
     """A user with a key, as S3 tells of them; made where there is none yet. Their name is their address of mail."""
     made = running.dwctl("user", "create", name)
     assert made.code in {0, CONFLICT}, made.err
+    # The suite's users are accounts, which may still create buckets after a test has given them a policy.
+    running.dwctl("policy", "attach", "_own-buckets", "--user", name).good()
     key = running.dwctl("key", "create", name).good().json
     s3 = running.document["s3"]
     owner: dict[str, Any] = boto3.client(
