@@ -11,37 +11,20 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
-from hashlib import sha256
 
 import structlog
 
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import NotFound
-from dwd.base.frozen import frozen
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.records import retry_on_conflict
-from dwd.meta.replicated.records import RecordKind, ReplicatedRecords
 from dwd.meta.view import ControlView
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, POLICY
-from dwd.objects.iam.generations import FIRST_GENERATION
+from dwd.objects.iam.generations import FIRST_GENERATION, record_deletion, was_deleted
 
-_PAGE_DIGITS, _DIGEST_DIGITS = 2, 3
 _log = structlog.get_logger("dwd.admin")
-
-
-@frozen
-class _Page:
-    digests: tuple[str, ...] = ()
-
-
-def _merge_pages(earlier: _Page, later: _Page) -> _Page:
-    return _Page(digests=tuple(sorted({*earlier.digests, *later.digests})))
-
-
-DELETED_USERS = RecordKind(name="iam.deleted-users", shape=_Page, merge=_merge_pages)
-"""Short digests of deleted users' names, so their number is bounded. A collision only costs a needless generation."""
 
 
 def is_unused(view: ControlView, name: str) -> bool:
@@ -50,21 +33,13 @@ def is_unused(view: ControlView, name: str) -> bool:
     return view.user(name) is None
 
 
-def was_deleted(view: ControlView, name: str) -> bool:
-    """Returns whether a deleted user had this name, or one with the same digest."""
-    page, digest = _hash_name(name)
-    return digest in (DELETED_USERS.find(view, page) or _Page()).digests
-
-
 async def prepare_deletion(context: AdminContext, name: str) -> None:
     """Ends the grants of a user or role that is about to be deleted. Raises the errors of a proposal."""
     await context.meta.refresh_view(deadline=context.deadline())
     if is_unused(context.meta.view, name):
         return
     if not name.startswith(ROLE):
-        page, digest = _hash_name(name)
-        records = ReplicatedRecords(DELETED_USERS, meta=context.meta, clock=context.clock)
-        await records.update(page, lambda old: _merge_pages(old or _Page(), _Page(digests=(digest,))))
+        await record_deletion(context.meta, context.clock, name)
     await _clear_buckets(context, name, is_new=False)
 
 
@@ -102,8 +77,3 @@ async def _clear_buckets(context: AdminContext, name: str, *, is_new: bool) -> b
                 had_grants |= await retry_on_conflict(what, attempt, conflict="meta.document_changed")
             await asyncio.sleep(0)
     return had_grants
-
-
-def _hash_name(name: str) -> tuple[str, str]:
-    digest = sha256(name.encode()).hexdigest()
-    return digest[:_PAGE_DIGITS], digest[-_DIGEST_DIGITS:]

@@ -41,7 +41,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.meta.replicated.release_1_4 import is_hidden_user, require_ordinary
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
-from dwd.objects.iam import child_keys, logins, own_buckets
+from dwd.objects.iam import child_keys, generations, logins, own_buckets
 from dwd.objects.iam.sessions import SESSION_PREFIX
 from dwd.runtime.turns import run_in_steps
 
@@ -137,7 +137,7 @@ async def resolve_name(context: AdminContext, name: str) -> str:
     """Works like `logins.resolve_user`, but never mistakes a new or deleted user's name for a login."""
     if name and context.meta.view.user(name) is None:
         await context.meta.refresh_view(deadline=context.deadline())
-        if not name.startswith(logins.LOGIN_PREFIX) and name_reuse.was_deleted(context.meta.view, name):
+        if not name.startswith(logins.LOGIN_PREFIX) and generations.was_deleted(context.meta.view, name):
             return name
     return logins.resolve_user(context.meta.view, name)
 

@@ -14,6 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import ChangeIam
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.versions import OLDEST_SERVED
@@ -25,10 +26,12 @@ from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundl
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.messages import Application, CharterNews
-from dwd.regions.membership.namesakes import list_iam_names, require_no_namesakes
+from dwd.regions.membership.namesakes import list_iam_names, plan_merges
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.membership.rpc.links import send_join_request
 from dwd.runtime.turns import run_in_steps
+
+EDITS_PER_COMMAND = 100
 
 
 @frozen
@@ -123,11 +126,15 @@ class Enrolment:
         )
         if amend(charter) != charter:  # a newcomer whose answer was lost is a voter already, and cannot vote yet
             if not is_witness:
-                await self.meta.refresh_view(deadline=deadline)
-                own = await run_in_steps(list_iam_names(self.meta.view))
-                require_no_namesakes(own, application.names, application.merged)
+                await self._merge_names(application, deadline)
             charter = await self.paxos.change(amend, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
+
+    async def _merge_names(self, application: Application, deadline: float) -> None:
+        await self.meta.refresh_view(deadline=deadline)
+        edits = plan_merges(await run_in_steps(list_iam_names(self.meta.view)), application.names, application.merged)
+        for start in range(0, len(edits), EDITS_PER_COMMAND):
+            await self.meta.control(ChangeIam(edits=tuple(edits[start : start + EDITS_PER_COMMAND])), deadline=deadline)
 
     async def _read_authorities(self, deadline: float) -> str:
         return format_ca_bundle(await self.meta.read(GetTopology(), deadline=deadline))

@@ -43,11 +43,13 @@ class Ballot(Ask[CharterRow]):
 
 @frozen
 class IamName:
-    """A name in a cluster, such as user/ann or policy/backup."""
+    """A name in a cluster, such as user/ann or policy/backup. A deleted user is called deleted/DIGEST."""
 
     name: str
     meaning: str = ""
     """If it is set and equal in two clusters, merging both gives nobody new access."""
+    generations: tuple[int, ...] = ()
+    """Those of a user, as in `dwd.objects.iam.generations`."""
 
 
 @frozen

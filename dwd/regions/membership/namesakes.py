@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterator, Sequence
 from fnmatch import fnmatchcase
 
 from dwd.base.errors import SafetyRefused
@@ -16,14 +16,17 @@ from dwd.meta.core.control.iam.entities import (
     INTERNAL_USERS,
     ISSUER,
     Entity,
+    IamEdit,
     is_ldap_user,
 )
 from dwd.meta.view import ControlView
+from dwd.objects.iam.generations import build_merge_edit, hash_name, list_deleted_digests, list_generations
 from dwd.regions.membership.messages import IamName
 
 NAMES_SHOWN_MAX = 50
-_USERS_A_STEP = 1_000
+_USERS_A_STEP = 200
 _DIGEST_DIGITS = 32
+_USER, _DELETED = "user/", "deleted/"
 _ADMINISTRATOR = "administrator"
 """The meaning of every administrator, who has access to all regions after a join anyway."""
 _DEFINING_ATTRIBUTES = {
@@ -35,11 +38,19 @@ _DEFINING_ATTRIBUTES = {
 
 
 def list_iam_names(view: ControlView) -> Work[list[IamName]]:
-    """Lists this cluster's names. It omits people from a directory, whose names derive from their permanent IDs."""
-    names, after = list[IamName](), ""
+    """Lists this cluster's names. It omits people from a directory, whose names derive from their permanent IDs.
+
+    Deleted users count if the cluster has buckets, whose objects and trash may still name them.
+    """
+    has_buckets, after = bool(next(view.iter_bucket_pages(limit=1))), ""
+    names = [IamName(name=_DELETED + digest) for digest in list_deleted_digests(view)] if has_buckets else []
     while rows := view.summarize_users(after, _USERS_A_STEP):
         names += (
-            IamName(name=f"user/{user.name}", meaning=_ADMINISTRATOR if user.admin else "")
+            IamName(
+                name=_USER + user.name,
+                meaning=_ADMINISTRATOR if user.admin else "",
+                generations=tuple(list_generations(view, user.name)),
+            )
             for user, _, _ in rows
             if user.name not in INTERNAL_USERS and not is_ldap_user(user.name)
         )
@@ -54,22 +65,48 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
     return names
 
 
-def require_no_namesakes(own: Iterable[IamName], joining: Iterable[IamName], merged: Collection[str]) -> None:
-    """Raises SafetyRefused if both clusters use a name for what may be different things.
+def plan_merges(own: Sequence[IamName], joining: Sequence[IamName], merged: Collection[str]) -> list[IamEdit]:
+    """Returns the edits with which merged users keep the object grants that they have in either cluster.
 
-    `merged` has the names, or patterns with stars, that the operator has declared to be the same.
+    `merged` has the names, or patterns with stars, that the operator has declared to be the same. Raises SafetyRefused
+    if both clusters use another name for what may be different things.
     """
-    meanings = {entry.name: entry.meaning for entry in own}
-    namesakes = sorted(
-        entry.name
-        for entry in joining
-        if entry.name in meanings
-        and not (entry.meaning and entry.meaning == meanings[entry.name])
-        and not any(fnmatchcase(entry.name, pattern) for pattern in merged)
+    known = {entry.name: entry for entry in own}
+    pairs = [(known[entry.name], entry) for entry in joining if entry.name in known]
+    namesakes = [
+        ours.name
+        for ours, theirs in pairs
+        if not ours.name.startswith(_DELETED) and not (ours.meaning and ours.meaning == theirs.meaning)
+    ]
+    successors = [*_list_successors(own, joining), *_list_successors(joining, own)]
+    _require_declared(namesakes, successors, merged)
+    return [
+        build_merge_edit(ours.name.removeprefix(_USER), {*ours.generations, *theirs.generations})
+        for ours, theirs in pairs
+        if ours.generations != theirs.generations
+    ]
+
+
+def _list_successors(here: Sequence[IamName], there: Sequence[IamName]) -> Iterator[str]:
+    """Yields the ordinary users here who have the name of a user that is deleted there."""
+    names = {entry.name for entry in there}
+    for entry in here:
+        is_only_here = entry.name.startswith(_USER) and not entry.meaning and entry.name not in names
+        if is_only_here and _DELETED + hash_name(entry.name.removeprefix(_USER)) in names:
+            yield entry.name
+
+
+def _require_declared(namesakes: Sequence[str], successors: Sequence[str], merged: Collection[str]) -> None:
+    shared, reused = (
+        sorted(name for name in names if not any(fnmatchcase(name, pattern) for pattern in merged))
+        for names in (namesakes, successors)
     )
-    if namesakes:
+    findings = [f"both clusters have {join_first_few(shared, NAMES_SHOWN_MAX)}"] if shared else []
+    if reused:
+        findings.append(f"one cluster has {join_first_few(reused, NAMES_SHOWN_MAX)}, which the other has deleted")
+    if findings:
         raise SafetyRefused(
             "federation.namesakes",
-            f"both clusters have {join_first_few(namesakes, NAMES_SHOWN_MAX)}, and a join would merge their access",
-            hint=f"replace each with another name in one cluster; if both are the same, pass --merge {namesakes[0]}",
+            f"{'; '.join(findings)}, and a join would merge their access",
+            hint=f"replace each with another name; if both are the same, pass --merge {[*shared, *reused][0]}",
         )

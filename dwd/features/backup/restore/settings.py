@@ -319,11 +319,11 @@ class Settings:
     def _is_newer(self, name: str) -> bool:
         """Returns whether this cluster has given the name to another user or role since the recovery point."""
         if name.startswith(ROLE):
-            created = self._view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE)).get(CREATED, "")
+            created = int(self._view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE)).get(CREATED, 0))
         else:
             created = read_generation(self._view, name)
         saved = self._source.view
-        return bool(created) and saved.manifest.cluster == self._dr.cluster and int(created) > stamp_ms(saved.stamp)
+        return saved.manifest.cluster == self._dr.cluster and created > stamp_ms(saved.stamp)
 
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
         """Raises SafetyRefused if the bucket's name now belongs to a user other than `owner`.

@@ -9,15 +9,18 @@ from typing import Any
 import pytest
 
 from dwd.api.admin.kinds.iam import PolicyEntry
-from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, SafetyRefused
 from dwd.base.work import run_to_completion
-from dwd.meta.core.control.commands import CreateUser, DeleteUser
+from dwd.meta.core.control.commands import ChangeIam, CreateUser, DeleteUser
+from dwd.meta.core.control.iam.entities import GENERATION, Entity, build_edit
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.document import read_new_policy, read_policy
 from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
 from dwd.objects.access.principals import Principal
+from dwd.regions.membership.messages import IamName
+from dwd.regions.membership.namesakes import list_iam_names, plan_merges
 from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, policy
 from tests.support.fakes.meta_nodes import soon
 
@@ -167,6 +170,43 @@ async def test_new_user_gets_no_object_acl_of_a_user_whose_deletion_left_no_trac
     assert await second.get("one/a/k") == DENIED
     await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
     assert await second.get("one/a/k") == OK
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("own", "other", "keeps"), [("", 1, True), ("1", 0, True), ("500", 1, True), ("500", 900, True), ("1", 900, False)]
+)
+async def test_merged_user_keeps_object_acls_unless_they_could_be_a_predecessors(world, own, other, keeps) -> None:
+    owner, meta = await world.key("owner"), world.context.meta
+
+    async def change(*edits) -> None:
+        await meta.control(ChangeIam(edits=edits), deadline=soon())
+        await meta.refresh_view(deadline=soon())
+
+    await owner.call("delete_bucket_ownership_controls", Bucket="one")
+    ann = await world.user("ann")
+    await change(build_edit(Entity.USER, "ann", {GENERATION: own}))
+    await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
+    names = run_to_completion(list_iam_names(meta.view))
+    await change(*plan_merges(names, [IamName(name="user/ann", generations=(other,))], ["user/ann"]))
+    await change(build_edit(Entity.USER, "ann", {GENERATION: str(other or "")}))  # the other cluster's value wins
+    await owner.call("put_object_acl", Bucket="one", Key="b/k", GrantRead="id=ann")
+    assert [await ann.get("one/a/k"), await ann.get("one/b/k")] == [OK if keeps else DENIED, OK]
+    assert await (await replace_user(world, "ann")).get("one/b/k") == DENIED
+
+
+@pytest.mark.slow
+async def test_join_refuses_a_user_with_the_name_of_one_that_the_other_cluster_has_deleted(world: World) -> None:
+    await world.admin("CreateUser", name="ann")
+    await world.admin("DeleteUser", name="ann")
+    await world.context.meta.refresh_view(deadline=soon())
+    names = run_to_completion(list_iam_names(world.context.meta.view))
+    others = [IamName(name=f"user/{name}", generations=(1,)) for name in ("ann", "bob")]
+    for own, joining in ((names, others), (others, names)):
+        with pytest.raises(SafetyRefused, match="one cluster has user/ann, which the other has deleted"):
+            plan_merges(own, joining, ())
+        assert plan_merges(own, joining, ["user/ann"]) == []
+    assert plan_merges(names, names, ["user/owner", "user/u"]) == []
 
 
 @pytest.mark.slow
