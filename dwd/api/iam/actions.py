@@ -9,6 +9,7 @@ from functools import partial
 from dwd.api.iam import entities, keys, policies, trust
 from dwd.api.iam.call import Call, Result, not_found_error
 from dwd.meta.core.control.iam.entities import AUDIENCES, Entity
+from dwd.objects.iam.trust_policy import find_provider, read_issuers
 
 Run = Callable[[Call], Awaitable[Result | None]]
 Actions = dict[str, tuple[Run, str]]
@@ -60,7 +61,7 @@ async def _list_providers(call: Call) -> Result:
 
 async def _get_provider(call: Call) -> Result:
     arn = call.parameters.require("OpenIDConnectProviderArn")
-    if not (name := trust.find_provider(call.view, arn)):
+    if not (name := find_provider(read_issuers(call.view), arn)):
         raise not_found_error("provider", arn)
     audiences = json.loads(call.view.iam_attributes(Entity.PROVIDER, name).get(AUDIENCES, "[]"))
     return {"Url": trust.read_provider_url(call.view, name), "ClientIDList": audiences, "ThumbprintList": []}

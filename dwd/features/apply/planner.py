@@ -107,7 +107,12 @@ class Planner:
         for section in reversed(sections) if self._prune else ():
             await self._plan_removals(section, document[section])
         await self._check_references(document)
-        await self._check_removed_not_in_use()
+        removed = {(change.section, change.name) for change in self._plan.changes if change.action == "remove"}
+        await self._check_removed_not_in_use(removed)
+        for section in sections:
+            async for name in iter_yielding(document[section]):
+                with self._collect_problems(section, name):
+                    self._handlers[section].check_planned(name, removed)
         self._plan.notes += self.list_warnings()
         await self._note_abandoned(document)
         self._note_not_compared(document, sections)
@@ -288,8 +293,7 @@ class Planner:
                     )
                     self._plan.problems.append(Problem((section, name, target.field_name), message, hint))
 
-    async def _check_removed_not_in_use(self) -> None:
-        removed = {(change.section, change.name) for change in self._plan.changes if change.action == "remove"}
+    async def _check_removed_not_in_use(self, removed: set[tuple[str, str]]) -> None:
         for section, handler in self._handlers.items() if removed else ():
             async for name, entry in iter_yielding((await self._read(section) | self._wanted.get(section, {})).items()):
                 for target in () if (section, name) in removed else handler.list_references(name, entry):

@@ -7,7 +7,7 @@ These calls pass the same checks, need the same rights and leave the same audit 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import field
 from typing import Annotated, Any, Generic, TypeVar
 
@@ -156,6 +156,10 @@ class Handler(ABC, Generic[E]):
     def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
         """Returns the other entries, such as policies or users, that must exist for this entry to be valid."""
         return ()
+
+    def check_planned(self, _name: str, _removed: Container[tuple[str, str]], /) -> None:
+        """Checks a file's entry against the whole plan, which prunes these sections and names. Raises DwError."""
+        return
 
     def build_bucket_reference(self, field_name: str, bucket: str) -> Reference:
         """Returns a reference to a bucket, which may be a system bucket such as the audit archive."""

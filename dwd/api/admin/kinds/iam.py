@@ -7,23 +7,26 @@ from __future__ import annotations
 
 import json
 from abc import abstractmethod
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from typing import TypeVar
 
-from pydantic import Field, model_validator
+from pydantic import Field
 
 from dwd.api.admin import iam
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.iam_details import FIELDS, FIRST_VERSION
 from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, attribute_errors_to, encode_policy, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
 from dwd.api.admin.kinds.iam_details import decode_fields, plan_fields
 from dwd.base.errors import InvalidArgument
 from dwd.base.seen import hash_seen
+from dwd.base.units import join_first_few
 from dwd.base.work import collect
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Attributes, Entity
 from dwd.meta.core.control.iam.table import ENTITIES_MAX, REFERENCES_MAX
 from dwd.objects.iam.issuer import SECONDS_DEFAULT
+from dwd.objects.iam.trust_policy import parse_trust, read_issuers
 from dwd.runtime.turns import run_in_steps
 
 E = TypeVar("E", bound=Entry)
@@ -66,13 +69,8 @@ class RoleEntry(Entry):
     tags: dict[str, str] = Field(default={})
     any_user: bool = False
     """Whether every user may assume the role."""
-
-    @model_validator(mode="before")
-    @classmethod
-    def refuse_trust_policy(cls, fields: object) -> object:
-        if isinstance(fields, dict) and "trust_policy" in fields:
-            raise ValueError("remove trust_policy: `any_user`, `provider`, `claims` and the users' `roles` decide")
-        return fields
+    trust_policy: PolicyDocument | None = Field(default=None, exclude=True)
+    """It is only checked. It must say the same as `any_user`, `provider`, `claims` and the users' `roles`."""
 
 
 class EntityHandler(Handler[E]):
@@ -163,6 +161,10 @@ class RoleHandler(EntityHandler[RoleEntry]):
     model, entity = RoleEntry, Entity.ROLE
     read_method, removal_method = "Iam/ListIamRoles", "Iam/DeleteIamRole"
 
+    def __init__(self, context: AdminContext) -> None:
+        super().__init__(context)
+        self._given: dict[str, RoleEntry] = {}
+
     def decode(self, attributes: Attributes) -> RoleEntry:
         claims = json.loads(attributes.get(entities.CLAIMS, "{}"))
         return RoleEntry(
@@ -176,8 +178,35 @@ class RoleHandler(EntityHandler[RoleEntry]):
 
     def normalize(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> RoleEntry:
         """Fills in the default session length, and keeps a disabled role disabled unless the file enables it."""
-        wanted = self.keep_disabled(name, wanted, current)
-        return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT})
+        self._given[name] = wanted = self.keep_disabled(name, wanted, current)
+        return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT, "trust_policy": None})
+
+    def check_planned(self, name: str, removed: Container[tuple[str, str]]) -> None:
+        """Raises InvalidField unless the role's trust policy says exactly who may assume it after the plan."""
+        if (role := self._given.get(name)) is None or role.trust_policy is None:
+            return
+        users, providers = self.planned.get("users", {}), self.planned.get("providers", {})
+        stored = self.view.iam_names(Entity.USER, Entity.ROLE.reference(name))
+        trusted = {user for user in stored if user not in users and ("users", user) not in removed}
+        trusted |= {user for user, entry in users.items() if name in entry.roles}
+        spellings = {user.lower(): user for user in trusted}
+
+        def resolve_user(user: str) -> str:
+            is_known = user in trusted or user in users or self.view.user(user[:255])
+            return user if is_known else spellings.get(user.lower(), "")
+
+        issuers = read_issuers(self.view) | {provider: entry.issuer for provider, entry in providers.items()}
+        with attribute_errors_to("trust_policy"):
+            stated = parse_trust(encode_policy(role.trust_policy), resolve_user, issuers)
+        claims = {f"{claim}={pattern}" for claim, patterns in stated.claims.items() for pattern in patterns}
+        differences = {
+            "`any_user`": stated.any_user != role.any_user,
+            "`provider` and `claims`": (stated.provider, claims) != (role.provider, set(role.claims)),
+            f"the `roles` of {join_first_few(sorted(stated.users ^ trusted))}": stated.users != trusted,
+        }
+        if fields := " and ".join(field for field, differs in differences.items() if differs):
+            message = f"it differs from {fields}, which decide who may assume the role"
+            raise InvalidField("trust_policy", message, hint="change those, or remove trust_policy if they are right")
 
     def list_references(self, _name: str, entry: RoleEntry) -> Iterable[Reference]:
         yield from build_policy_references(entry.policies)

@@ -14,7 +14,6 @@ from botocore.exceptions import ClientError
 from botocore.handlers import json_decode_policies
 
 from dwd.api.admin.iam import create_entity
-from dwd.api.admin.kinds.iam import RoleEntry
 from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
 from dwd.api.s3.core.access_lists import read_acl_headers
@@ -157,11 +156,6 @@ async def test_conditions_see_the_tags_and_path_of_the_caller(world: World, iam:
     await iam.update_user(UserName="ann", NewPath="/guests/")
     assert await ann.get("one/a/k") == DENIED
     assert (await ann.call("get_caller_identity"))["Arn"] == (await iam.get_user(UserName="ann"))["User"]["Arn"]
-
-
-def test_cluster_file_refuses_a_trust_policy_and_names_what_grants_the_role() -> None:
-    with pytest.raises(ValueError, match="`any_user`, `provider`, `claims` and the users' `roles`"):
-        RoleEntry.model_validate({"trust_policy": {"Statement": []}})
 
 
 async def test_trust_policy_is_applied_and_shows_changes_by_dwctl(world: World, iam: Iam) -> None:
