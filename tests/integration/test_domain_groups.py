@@ -19,7 +19,7 @@ from dwd.features.ldap.sign_in import LdapSignIn
 from dwd.features.ldap.store import LdapStore
 from dwd.features.ldap.sync import SyncPass
 from dwd.features.ldap.verification import verify_config
-from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.iam.entities import LDAP_SUSPENDED, Entity
 from tests.support.daemons.directories import BASE, WORD, find_program, run_samba
 from tests.support.fakes.iam import iam_world, policy
 
@@ -27,6 +27,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 SECURITY, DISTRIBUTION = -2147483646, 2
 AUTHENTICATED_USERS = f"cn=S-1-5-11,cn=ForeignSecurityPrincipals,{BASE}"
 HIDE_MEMBERS = "(OD;;RP;bf9679c0-0de6-11d0-a285-00aa003049e2;;AU)"
+HIDE_EXPIRY = "(OD;;RP;bf967915-0de6-11d0-a285-00aa003049e2;;AU)"
+HIDE_DISABLING = "(OD;;RP;bf967a68-0de6-11d0-a285-00aa003049e2;;AU)"
 PEOPLE = ("direct", "listed", "former", "both")
 DENYING = ("barred", "anybody", "secret")
 
@@ -118,3 +120,8 @@ async def test_groups_allow_only_as_in_the_domain_and_lift_no_deny(tmp_path: Pat
             for login in ("other\\direct", "direct@example.test", "corp\\direct.mail@example.test"):
                 with pytest.raises(PermissionDenied, match="incorrect name"):
                     await sign_in.authenticate(login, WORD, "")
+
+            for name, rule in (("direct", HIDE_EXPIRY), ("both", HIDE_DISABLING)):
+                samba.tool("dsacl", "set", f"--objectdn={dn(name)}", f"--sddl={rule}")
+                assert await SyncPass(context, client, store.require()).run()
+                assert "hidden" in context.meta.view.iam_attributes(Entity.USER, users[name])[LDAP_SUSPENDED]

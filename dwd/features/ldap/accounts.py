@@ -22,6 +22,8 @@ LDAP_ATTRIBUTES = (
     *("pwdStartTime", "suspended", "ak-active"),
 )
 AD_ATTRIBUTES = ("objectGUID", "objectSid", "primaryGroupID", "whenChanged", "userAccountControl", "accountExpires")
+AD_STATE_ATTRIBUTES = ("accountExpires", "userAccountControl")
+HIDDEN_STATE = "the account's state is hidden from the lookup account"
 ID_ATTRIBUTES = ("entryUUID", "ipaUniqueID", "nsUniqueId")
 """Where servers other than Active Directory keep an entry's permanent ID, in order of preference."""
 _ACCOUNT_DISABLE = 0x2

@@ -1,7 +1,8 @@
 """Looks up people and their groups over one connection.
 
 A server hides what the lookup account may not read, so lost rights look like deleted entries. A directory that shows no
-person at all, or no group with a member, therefore counts as unavailable.
+person at all, or no group with a member, therefore counts as unavailable. A person whose entry is visible but whose
+state is not may have been disabled, and is refused.
 """
 
 from __future__ import annotations
@@ -18,6 +19,8 @@ from dwd.base.errors import Unavailable
 from dwd.base.units import join_first_few
 from dwd.features.ldap.accounts import (
     AD_ATTRIBUTES,
+    AD_STATE_ATTRIBUTES,
+    HIDDEN_STATE,
     ID_ATTRIBUTES,
     LDAP_ATTRIBUTES,
     Account,
@@ -81,7 +84,7 @@ class DirectoryReader:
         self.is_active_directory = _ACTIVE_DIRECTORY in self._root.get("supportedcapabilities", ())
         self._user_base, self._group_base = settings.user_base, settings.group_base or settings.user_base
         if self.is_active_directory:
-            logins, people = ["sAMAccountName", "userPrincipalName"], "(objectCategory=person)(userAccountControl=*)"
+            logins, people = ["sAMAccountName", "userPrincipalName"], "(objectCategory=person)(objectClass=user)"
             self._members, self._groups = ["member"], "(objectClass=group)"
         else:
             logins, people = ["uid"], f"({settings.login_attribute or 'uid'}=*)"
@@ -252,11 +255,14 @@ class DirectoryReader:
         return [*spots, *filter(None, [self.explain_hidden_state()])]
 
     def explain_hidden_state(self) -> str:
-        """Returns why the end of an account would go unnoticed, or an empty string."""
-        if not (hidden := self._find_hidden_state()):
+        """Returns why the state of every account is unknown, or an empty string."""
+        tests = self._state_tests.items()
+        if not (
+            hidden := next((name for name, test in tests if not self._shows_people_with(self.id_attribute, test)), "")
+        ):
             return ""
         where = ", and do not use a global catalog's port" if self.is_active_directory else ""
-        return f"{hidden} is hidden, so people may keep their keys (let the lookup account read it{where})"
+        return f"{hidden} is hidden, so nobody gets access (let the lookup account read it{where})"
 
     def resolve_mapped(self, account: Account, parents: Parents) -> frozenset[str]:
         """Returns a person's mapped groups according to the result of `read_parents`."""
@@ -394,22 +400,22 @@ class DirectoryReader:
         others = self._exclude_lookup_account(id_attribute)
         return self.connection.has_match(self._user_base, f"(&({id_attribute}=*){self._candidates}{others}{term})")
 
-    def _find_hidden_state(self) -> str:
-        """Returns the attribute with which this kind of server ends accounts, if the lookup account cannot see it.
+    @cached_property
+    def _state_tests(self) -> Mapping[str, str]:
+        """For each attribute with which this kind of server ends accounts, a filter for the entries that show it.
 
         A test of a hidden attribute is neither true nor false (RFC 4511, section 4.5.1.7).
         """
         root = self._root
         if self.is_active_directory:
-            return "" if self._shows_people_with(self.id_attribute, "(accountExpires=*)") else "accountExpires"
+            return {name: f"({name}=*)" for name in AD_STATE_ATTRIBUTES}
         if b"389 Project" in root.get("vendorname", ()):
             name = "nsAccountLock"
         elif b"OpenLDAProotDSE" in root.get("objectclass", ()) and _PASSWORD_POLICY in root.get("supportedcontrol", ()):
             name = "pwdAccountLockedTime"
         else:
-            return ""
-        is_shown = any(self._shows_people_with(self.id_attribute, term) for term in (f"(!({name}=*))", f"({name}=*)"))
-        return "" if is_shown else name
+            return {}
+        return {name: f"(|(!({name}=*))({name}=*))"}
 
     def _exclude_lookup_account(self, attribute: str) -> str:
         """An account without rights can often still read its own entry."""
@@ -421,6 +427,16 @@ class DirectoryReader:
         return "".join(f"(!({attribute}={escape(uuid)}))" for uuid in own.get(attribute.lower(), ()))
 
     def _find_accounts(self, terms: Sequence[str]) -> list[Account]:
+        """Returns the matching accounts. Those that hide their state are refused."""
+        accounts = self._search_accounts(terms, "")
+        if not (accounts and self._state_tests):
+            return accounts
+        shown = {account.user: account for account in self._search_accounts(terms, "".join(self._state_tests.values()))}
+        return [
+            shown.get(account.user) or replace(account, refusal=account.refusal or HIDDEN_STATE) for account in accounts
+        ]
+
+    def _search_accounts(self, terms: Sequence[str], condition: str) -> list[Account]:
         login = self.login_attributes[0]
         attributes = sorted(
             {login, self.id_attribute, *(AD_ATTRIBUTES if self.is_active_directory else LDAP_ATTRIBUTES)}
@@ -429,7 +445,9 @@ class DirectoryReader:
             return [
                 parse_account(dn, values, login, self._now_ms, self.id_attribute)
                 for query in _split_alternatives(terms)
-                for dn, values in self.connection.search(self._user_base, f"(&{query}{self._people})", attributes)
+                for dn, values in self.connection.search(
+                    self._user_base, f"(&{query}{self._people}{condition})", attributes
+                )
             ]
         except (ValueError, OverflowError):
             raise Unavailable("ldap.unavailable", f"an account has no readable {self.id_attribute}") from None
