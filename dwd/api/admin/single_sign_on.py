@@ -15,7 +15,7 @@ import structlog
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_token
+from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_sign_ins, revoke_token
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
@@ -29,6 +29,7 @@ from dwd.objects.iam.claims import explain_missing, read_claim
 from dwd.objects.iam.directory import SIGN_ON_NAME, has_directory
 from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
+from dwd.objects.revoked_links import list_sign_ins
 
 SECRET_CHARACTERS_MAX = 4_096
 _SECOND_FACTOR = re.compile(r"acr=[^\s*]+|amr=[^\s*+,]+(\+[^\s*+,]+)*")
@@ -132,11 +133,10 @@ class SingleSignOn:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def disable(self, name: str, *, by: str) -> None:
-        """Disables sign-on through a provider and revokes the API tokens of everyone who signed in through it."""
+        """Disables sign-on through a provider and ends the API tokens and links of everyone who used it."""
         _ = await self._records.remove(name)
-        for row in await self._list_active_tokens():
-            if row.created_by.startswith(f"{SINGLE_SIGN_ON}{name}/"):
-                _ = await revoke_token(self._context, row.token, by=by)
+        rows = await list_sign_ins(self._context.meta, self._context.clock, f"{SINGLE_SIGN_ON}{name}/")
+        await revoke_sign_ins(self._context, rows, by=by)
 
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
         """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""

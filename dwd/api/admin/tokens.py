@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import structlog
 
 from dwd.api.admin.context import AdminContext
@@ -118,6 +120,16 @@ async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiToke
     if not (by == row.created_by and by.startswith(SINGLE_SIGN_ON)):
         await end_links_of(context.meta, context.clock, f"token/{token}")
     return row
+
+
+async def revoke_sign_ins(context: AdminContext, rows: Sequence[ApiTokenRow], *, by: str) -> None:
+    """Revokes tokens from `list_sign_ins`, and ends their links."""
+    for row in rows:
+        if get_token_state(row, context.clock.unix_ms()) == "active":
+            await context.meta.control(RevokeApiToken(token=row.token), deadline=context.deadline())
+            _log.warning("token revoked", id=row.token, by=by)
+    if rows:
+        await end_links_of(context.meta, context.clock, *(f"token/{row.token}" for row in rows))
 
 
 def get_token_state(row: ApiTokenRow, now_ms: int) -> str:

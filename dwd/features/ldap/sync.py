@@ -16,7 +16,7 @@ from functools import partial
 import structlog
 
 from dwd.api.admin import iam
-from dwd.api.admin.tokens import get_token_state, list_tokens, revoke_token
+from dwd.api.admin.tokens import revoke_sign_ins
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.frozen import frozen
@@ -40,8 +40,8 @@ from dwd.meta.core.control.iam.entities import (
     is_ldap_user,
 )
 from dwd.meta.core.control.queries import ListUsers
-from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.objects.iam.directory import SIGN_ON_PREFIX
+from dwd.objects.revoked_links import list_sign_ins
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
@@ -110,8 +110,8 @@ class SyncWorker:
         self._config, self._due = config, context.clock.monotonic() + (pause if is_complete else 0)
 
     async def _sign_out_operators(self) -> None:
-        for token in await _list_operator_tokens(self._context):
-            await revoke_token(self._context, token.token, by=self.name)
+        context = self._context
+        await revoke_sign_ins(context, await list_sign_ins(context.meta, context.clock, SIGN_ON_PREFIX), by=self.name)
 
     def _read_gauge(self) -> int:
         return int(self._context.meta.leads(CONTROL_GROUP) and self._store.find_failure() is not None)
@@ -185,9 +185,8 @@ class SyncPass:
         return enabled
 
     async def _check_operators(self) -> None:
-        tokens = [
-            (row.created_by.removeprefix(SIGN_ON_PREFIX), row) for row in await _list_operator_tokens(self._context)
-        ]
+        rows = await list_sign_ins(self._context.meta, self._context.clock, SIGN_ON_PREFIX)
+        tokens, ended = [(row.created_by.removeprefix(SIGN_ON_PREFIX), row) for row in rows], []
         if not tokens:
             return
         answer = await self._look_up(sorted({user for user, _ in tokens}))
@@ -195,8 +194,10 @@ class SyncPass:
             account = answer.accounts.get(user)
             has_ended = account is None or self._view.user(user) is None or self._mapper.find_refusal(account)
             if has_ended or (user in answer.groups and self._mapper.choose_role(answer.groups[user]) != token.role):
-                await revoke_token(self._context, token.token, by=SyncWorker.name)
-                self._audit(user, f"revoked token {token.token}")
+                ended.append(token)
+        await revoke_sign_ins(self._context, ended, by=SyncWorker.name)
+        for token in ended:
+            self._audit(token.created_by.removeprefix(SIGN_ON_PREFIX), f"revoked token {token.token}")
 
     async def _list_users(self) -> AsyncIterator[list[str]]:
         after, more = LDAP_USER_PREFIX, True
@@ -266,10 +267,3 @@ def _read_people(
         },
         is_from_first_server=reader.connection.server == reader.config.settings.servers[0],
     )
-
-
-async def _list_operator_tokens(context: FeatureContext) -> list[ApiTokenRow]:
-    rows, now_ms = await list_tokens(context), context.clock.unix_ms()
-    return [
-        row for row in rows if row.created_by.startswith(SIGN_ON_PREFIX) and get_token_state(row, now_ms) == "active"
-    ]

@@ -36,6 +36,7 @@ from dwd.objects.revoked_links import (
     LINK_SECONDS_MAX,
     REVOKED_LINKS,
     REVOKED_MS,
+    SHARED_EVENT,
     Revocation,
     compute_creator_id,
     link_id,
@@ -176,7 +177,9 @@ async def create_share_link(
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
     query = [("versionId", version)] if version else []
+    lifetime = ""
     if keys is None:
+        lifetime = ", and ending with its creator"
         query.append((CREATOR, compute_creator_id(context.meta.view, by)))
         owner = (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner
         keys = await _find_signing_key(context, owner)
@@ -185,8 +188,8 @@ async def create_share_link(
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
     text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
-    text += f", signed with key {keys.access_key}; its id is {link_id_of_url(url)}"
-    event = RecordEvent(kind="object.shared", text=text, about=(subjects.bucket(bucket),), by=by)
+    text += f", signed with key {keys.access_key}{lifetime}; its id is {link_id_of_url(url)}"
+    event = RecordEvent(kind=SHARED_EVENT, text=text, about=(subjects.bucket(bucket),), by=by)
     await record(context.meta, event, deadline=deadline)
     link = SharedLink(
         id=link_id_of_url(url),

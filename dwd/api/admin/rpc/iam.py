@@ -184,6 +184,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 attributes[key] = stored.get(key, "")
         await require_usable_provider(oidc.Provider.from_attributes(attributes))
         await iam.put_entity(self._context, provider, attributes)
+        if stored and (stored.get(entities.ISSUER) != request.issuer or attributes[entities.KEYS]):  # it signs out
+            await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
         reply = self._describe_provider(request.name)
         if attributes[entities.AUTHORITY] and not request.authority:
             reply.keep_authority = True
@@ -195,7 +197,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.ListOidcProvidersReply(providers=await self._describe_all(Entity.PROVIDER, self._describe_provider))
 
     async def DeleteOidcProvider(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
-        return await self._delete(Entity.PROVIDER, request.name)
+        reply = await self._delete(Entity.PROVIDER, request.name)
+        await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
+        return reply
 
     async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
         sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))

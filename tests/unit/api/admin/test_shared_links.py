@@ -11,11 +11,13 @@ from yarl import URL
 from dwd.api.admin import operators, tokens
 from dwd.api.admin.record_conversion import convert_records
 from dwd.api.admin.rpc import browsing
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.errors import Busy, InvalidArgument
-from dwd.meta.core.control.commands import AddOperator
-from dwd.meta.core.control.rows import Role
+from dwd.base.units import DAY_SECONDS
+from dwd.meta.core.control.commands import AddOperator, RevokeApiToken, RevokeOperator
+from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.meta.records import Records
 from dwd.objects.authentication import Credential
 from dwd.objects.credentials import ControlCredentials
@@ -25,7 +27,7 @@ from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.dr_node import dr_node
-from tests.support.fakes.iam import serving
+from tests.support.fakes.iam import iam_world, oidc_provider, serving
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, federation
@@ -124,3 +126,86 @@ async def test_link_ends_in_every_region_when_it_or_its_creator_is_revoked(tmp_p
         links["new ann"] = await share("operator/ann", 605)
         links["unmarked"] = re.sub(r"&?x-dwd-creator=\w+", "", links["ann"])
         assert await list_working(links) == ["kept", "new ann"]
+
+
+class Links:
+    """Links to one object, by the names that a test gives them."""
+
+    def __init__(self, world, keys: Keys) -> None:
+        self.world, self.context, self._keys, self._urls = world, world.context, keys, {}
+
+    async def share(self, name: str, by: str, *, as_1_5: bool = False) -> None:
+        """Release 1.5 signed with the owner's key, and did not name the creator."""
+        options = {"version": "", "seconds": 7 * DAY_SECONDS - len(self._urls), "endpoint": self.world.url}
+        keys = self._keys if as_1_5 else None
+        self._urls[name] = (
+            await browsing.create_share_link(self.context, "one", "a/k", by=by, keys=keys, **options)
+        ).url
+
+    async def list_working(self) -> list[str]:
+        await self.context.meta.refresh_view(deadline=soon())
+        async with aiohttp.ClientSession() as session:
+            statuses = {name: (await session.get(URL(url, encoded=True))).status for name, url in self._urls.items()}
+        return [name for name, status in statuses.items() if status == 200]
+
+    async def add_operator(self, name: str, key: bytes) -> None:
+        command = AddOperator(name=name, role=Role.ADMIN, key=key * 32, expires_unix_ms=2**50, added_by="")
+        await self.context.meta.control(command, deadline=soon())
+
+    async def sign_in(self, person: str) -> str:
+        row, _ = await SingleSignOn(self.context).issue_token(person, "n", TokenRole.ADMIN, is_current=lambda: True)
+        return row.token
+
+
+@pytest.fixture
+async def links(tmp_path: Path):
+    async with iam_world(tmp_path) as world:
+        world.context.s3 = SimpleNamespace(region="us-east-1")
+        key = await world.admin("CreateAccessKey", user="owner")
+        yield Links(world, Keys(access_key=key.id, secret_key=key.secret))
+
+
+@pytest.mark.slow
+async def test_link_of_release_1_5_ends_with_its_creator(links: Links) -> None:
+    context = links.context
+    for number, name in enumerate(("boss", "ann", "bob", "eve")):
+        await links.add_operator(name, bytes([number]))
+        await links.share(name, f"operator/{name}", as_1_5=True)
+    token = await links.sign_in("oidc/corp/joe")
+    await links.share("joe", f"token/{token}", as_1_5=True)
+    await operators.revoke_operator(context, "ann", by="op")
+    assert await links.list_working() == ["boss", "bob", "eve", "joe"]
+
+    for command in (RevokeOperator(name="bob"), RevokeOperator(name="eve"), RevokeApiToken(token=token)):
+        await context.meta.control(command, deadline=soon())  # as 1.5 does
+    await links.add_operator("eve", b"e")
+    await links.share("new eve", "operator/eve", as_1_5=True)
+    await convert_records(context.meta, context.clock, context.keyring())
+    assert await links.list_working() == ["boss", "new eve"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["token", "sign-on", "issuer", "provider"])
+async def test_links_of_earlier_sign_ins_end_with_the_person(links: Links, ending: str) -> None:
+    context, person = links.context, "oidc/corp/ann"
+
+    async def put_new_issuer() -> None:
+        async with oidc_provider() as provider:
+            await links.world.admin("PutOidcProvider", name="corp", issuer=provider.issuer, audiences=["dwd"])
+
+    await put_new_issuer()
+    for name, who in (("expired", person), ("replaced", person), ("other", "oidc/corporation/ann")):
+        await links.share(name, f"token/{(token := await links.sign_in(who))}")
+        if name == "replaced":
+            await tokens.revoke_token(context, token, by=person)
+    context.clock.seconds = DAY_SECONDS
+    assert await links.list_working() == ["expired", "replaced", "other"]
+    if ending == "token":
+        await tokens.revoke_token(context, await links.sign_in(person), by="operator/boss")
+    elif ending == "sign-on":
+        await SingleSignOn(context).disable("corp", by="operator/boss")
+    elif ending == "issuer":
+        await put_new_issuer()
+    else:
+        await links.world.admin("DeleteOidcProvider", name="corp")
+    assert await links.list_working() == ["other"]

@@ -36,7 +36,7 @@ def has_access(monkeypatch):
         attributes.update(planned.get(USER, {}))
 
     monkeypatch.setattr(sync.SyncPass, "_commit", commit)
-    monkeypatch.setattr(sync, "list_tokens", AsyncMock(return_value=[]))
+    monkeypatch.setattr(sync, "list_sign_ins", AsyncMock(return_value=[]))
     monkeypatch.setattr(sync, "DirectoryReader", Mock())
     monkeypatch.setattr(sync.SyncPass, "_read_groups", AsyncMock(return_value={}))
     monkeypatch.setattr("dwd.features.ldap.rights.plan_login", lambda *_: {})

@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from dwd.api.admin import iam
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, PermissionDenied
+from dwd.base.units import DAY_SECONDS
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.groups import compute_dn_key
 from dwd.features.ldap.reader import DirectoryReader, Parents
@@ -19,6 +20,7 @@ from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.features.ldap.sync import SyncPass
 from dwd.features.ldap.verification import verify_config
 from dwd.meta.core.control.iam.entities import LDAP_SUSPENDED, YES, Entity, Verb, build_edit
+from dwd.objects.revoked_links import compute_creator_id, is_revoked
 from dwd.runtime.clock import SystemClock
 from tests.support.daemons.directories import (
     BASE,
@@ -59,6 +61,11 @@ def configure(slapd: Slapd, dn: str = STAFF, **more) -> LdapConfig:
 async def look_up(config: LdapConfig, lookup):
     with closing(LdapClient(CLOCK, threads=1, timeout_seconds=20)) as client:
         return await client.run(config, lookup)
+
+
+async def run_sync(context) -> None:
+    with closing(LdapClient(CLOCK, threads=1, timeout_seconds=20)) as client:
+        assert await SyncPass(context, client, LdapStore(context).require()).run()
 
 
 async def read_warnings(config: LdapConfig) -> str:
@@ -180,8 +187,7 @@ async def test_leaver_keeps_no_policy_from_being_deleted(slapd: Slapd, context, 
     await iam.commit_iam_edits(context, build_edit(Entity.USER, user, {"policy:writeonly": YES}))
     if ending == "account":
         slapd.apply(f"dn: {person_dn('ann')}\nchangetype: delete\n")
-        with closing(LdapClient(CLOCK, threads=1, timeout_seconds=20)) as client:
-            assert await SyncPass(context, client, store.require()).run()
+        await run_sync(context)
     else:
         await store.delete(by="operator/op")
     await iam.commit_iam_edits(context, build_edit(Entity.POLICY, "deny", {}, Verb.DELETE))
@@ -196,6 +202,39 @@ async def test_settings_are_refused_while_disabled_accounts_cannot_be_told(slapd
     for must_answer in (True, False):
         with pytest.raises(InvalidArgument, match="pwdAccountLockedTime is hidden"):
             await verify_config(CLOCK, configure(slapd), (), must_answer=must_answer, is_new_connection=True)
+
+
+@pytest.mark.parametrize("scope", ["", f'dn.base="{person_dn("ann")}"'], ids=["everybody", "one"])
+async def test_person_is_suspended_while_the_state_of_the_account_is_hidden(slapd: Slapd, context, scope: str) -> None:
+    store, sign_in, context.note_event = LdapStore(context), LdapSignIn(context), lambda _: None
+    await store.save(configure(slapd).settings, LOOKUP_WORD)
+    user = (await sign_in.authenticate("ann", WORD, "127.0.0.1")).user
+
+    async def read_suspension() -> str:
+        await run_sync(context)
+        return context.meta.view.iam_attributes(Entity.USER, user).get(LDAP_SUSPENDED, "")
+
+    slapd.restart(f"access to {scope} attrs=pwdAccountLockedTime by * none\n{READ_ALL}")
+    assert "hidden" in await read_suspension()
+    with pytest.raises(PermissionDenied):
+        await LdapSignIn(context).authenticate("ann", WORD, "127.0.0.1")
+    slapd.restart(READ_ALL)
+    assert await read_suspension() == ""
+
+
+async def test_links_of_an_expired_sign_in_end_when_the_operator_leaves(slapd: Slapd, context) -> None:
+    store, sign_in, context.note_event = LdapStore(context), LdapSignIn(context), lambda _: None
+    await store.save(configure(slapd).settings, LOOKUP_WORD)
+    await store.set_role_rules([f"admin:{STAFF}"], by="operator/op")
+    token, _ = await sign_in.issue_operator_token(await sign_in.authenticate("ann", WORD, "127.0.0.1"))
+    creator = compute_creator_id(context.meta.view, f"token/{token.token}")
+    context.clock.seconds = 2 * DAY_SECONDS
+    assert token.expires_unix_ms < context.clock.unix_ms()
+    await run_sync(context)
+    assert not is_revoked(context.meta.view, "signature", creator)
+    slapd.apply(f"dn: {person_dn('ann')}\nchangetype: delete\n")
+    await run_sync(context)
+    assert is_revoked(context.meta.view, "signature", creator)
 
 
 async def test_members_that_are_too_many_to_examine_are_reported(slapd: Slapd) -> None:
