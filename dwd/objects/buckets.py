@@ -164,9 +164,7 @@ def _choose_owner(context: Context, caller: Caller) -> str:
 
 def _is_granted(context: Context, caller: Caller, owner: str) -> bool:
     """Returns whether the new bucket is a grant to its owner. An operator creates it as that owner with `admin` set."""
-    if caller.admin or owner == STS_USER:
-        return True
-    return context.meta.version(CONTROL_GROUP) < gates.OWNER_GRANTS and is_owner_granted(owner, {})
+    return caller.admin or (context.meta.version(CONTROL_GROUP) < gates.OWNER_GRANTS and is_owner_granted(owner, {}))
 
 
 async def _propose_bucket(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:

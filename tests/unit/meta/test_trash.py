@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import suppress
 from dataclasses import replace
 from unittest.mock import patch
 
@@ -23,6 +24,7 @@ from dwd.meta.core.shard.trash.commands import END_OF_TIME, Cause, DropTrash, Li
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.expiry import TrashExpiry
+from dwd.objects.access.owner_grant import is_created_only
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -303,6 +305,20 @@ async def test_restored_bucket_gives_nothing_to_the_namesake_of_a_deleted_user(s
     row = await restore_bucket(store.site.context, list_deleted_buckets(meta.view)[0], deadline=soon())
     policy = meta.view.documents(BUCKET)["policy"].decode()
     assert (row.owner, [f'"{user}"' in policy for user in users]) == (STS_USER, [False, True])
+
+
+@story
+async def test_restored_bucket_is_no_grant_to_its_creator_even_if_the_restore_is_interrupted(store):
+    objects, soon, meta, context = store.objects, store.site.soon, store.meta, store.site.context
+    keep_deleted_buckets(context)
+    await objects.delete_bucket(USER, BUCKET, deadline=soon())
+    await meta.control(CreateUser(name="ann"), deadline=soon())
+    await objects.create_bucket(replace(USER, user="ann", admin=False), BUCKET, deadline=soon())
+    await store.put("k"), await store.delete("k")
+    await objects.delete_bucket(USER, BUCKET, deadline=soon())
+    with patch.object(meta, "set_bucket_document", side_effect=Unavailable("a.b", "")), suppress(Unavailable):
+        await restore_bucket(context, list_deleted_buckets(meta.view)[0], deadline=soon())
+    assert is_created_only("ann", meta.view.documents(BUCKET))
 
 
 @story

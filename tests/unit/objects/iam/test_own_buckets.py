@@ -119,6 +119,17 @@ async def test_right_to_create_does_not_allow_the_first_settings(world):
     assert [await ann.code("create_bucket", Bucket="mine"), await ann.put("mine/k")] == [OK, DENIED]
 
 
+async def test_creator_with_own_buckets_signs_links_although_a_policy_tests_the_connection(world):
+    ann = await world.user("ann")
+    await ann.call("create_bucket", Bucket="mine")
+    await ann.put("mine/k")
+    condition = {"NotIpAddress": {"aws:SourceIp": "127.0.0.0/8"}}
+    document = policy(("Deny", "GetObject", "mine/*"), Principal="*", Condition=condition)
+    await ann.call("put_bucket_policy", Bucket="mine", Policy=document)
+    assert await ann.get("mine/k") == OK
+    await bucket_owner.require_owner_can_read(world.context, "ann", "mine", "k", "")
+
+
 async def test_ownership_of_release_1_5_is_a_grant_only_where_it_gave_rights(world):
     app = await store_as_release_1_5(world, "app", {NO_NEW_BUCKETS: YES}, "data")
     person = await store_as_release_1_5(world, PERSON, {LDAP_LOGIN: "ann"}, "notes")

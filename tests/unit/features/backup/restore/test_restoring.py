@@ -354,6 +354,26 @@ async def test_restore_does_not_grant_a_bucket_to_its_creator(site: Site, fresh:
     ] * 2
 
 
+async def test_interrupted_restore_does_not_grant_a_bucket_to_its_creator(site: Site, fresh: Site, monkeypatch) -> None:
+    created = encode_owner_grant(OWNER.user, granted=False)
+    await site.meta.set_bucket_document("photos", OWNER_GRANT, created, fenced=False, deadline=soon())
+    await site.back_up()
+    monkeypatch.setattr("dwd.features.backup.restore.settings.Settings._restore_documents", lambda *_, **__: ())
+    await fresh.restore()
+    assert fresh.meta.view.documents("photos")[OWNER_GRANT] == created
+
+
+async def test_owner_that_a_restore_has_created_gets_its_keys_later(site: Site, fresh: Site) -> None:
+    context = SimpleNamespace(meta=site.meta, clock=site.parts.clock, keyring=lambda: site.parts.ring, deadline=soon)
+    await users.create_user(context, "ann", admin=False)
+    key = await users.create_access_key(context, "ann")
+    await site.objects.create_bucket(replace(OWNER, user="ann"), "notes", deadline=soon())
+    await site.back_up()
+    await fresh.restore()
+    await fresh.restore(accounts="true", versions="none")
+    assert fresh.meta.view.access_key(key.id).key.user == "ann"
+
+
 async def test_later_user_with_the_owners_name_gets_no_restored_data(site: Site) -> None:
     await site.put("k", b"data")
     await site.back_up()
