@@ -152,6 +152,9 @@ def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
             if stored.device_failures_tolerated
             else "some survive no failure"
         )
+        disks = stored.metadata_disk_failures_tolerated
+        if stored.HasField("metadata_disk_failures_tolerated") and disks < stored.device_failures_tolerated:
+            parts.append(f"but the metadata and its key survive the loss of only {counted(disks, 'disk')}")
     if stored.blocks_without_second_copy:
         parts.append(f"{stored.blocks_without_second_copy:,} on one node or device only, until repair adds a copy")
     if stored.underprotected_blocks:

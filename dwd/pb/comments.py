@@ -2027,6 +2027,7 @@ COMMENTS = {
     'dwd.admin.v1.StoredProtection.devices_changed_ms': "In one node's report: the time of the last change of a device or node that it knows of, in Unix milliseconds.",
     'dwd.admin.v1.StoredProtection.down_devices': "In one node's report: the devices that the tolerances count as failed.",
     'dwd.admin.v1.StoredProtection.layout_epoch': 'The layout with which the blocks were compared.',
+    'dwd.admin.v1.StoredProtection.metadata_disk_failures_tolerated': 'How many disks of the only node can fail before its metadata or its key is lost. Absent with several nodes, and without a current copy of the metadata on another disk.',
     'dwd.admin.v1.StoredProtection.node_failures_tolerated': 'The same for nodes. The quorum of the metadata is not considered.',
     'dwd.admin.v1.StoredProtection.recounting': 'True if devices changed or a rebuild ended since the blocks were counted.',
     'dwd.admin.v1.StoredProtection.single_copy_blocks': 'The number of blocks that were stored with only one copy.',

@@ -12,7 +12,7 @@ EXIT_CODES = {"serves": 0, "recoverable": 10, "unknown": 11, "lost": 12}
 SURVIVED = ("serves", "recoverable")
 RECOVER = "dwctl cluster recover plan"
 COPY_LOSS_SECONDS = 5.0
-"""The changes that a restore from the metadata copy is allowed to lose."""
+"""The changes that a restore from the metadata copy may lose, unless the cluster has one node."""
 
 
 @dataclass(frozen=True)
@@ -90,7 +90,7 @@ def prove(site, claim, places):
     """Destroys what the claim says may be lost, runs its commands, and reads and writes. Raises FalseClaim."""
     site.report(f"destroying, because the claim is: {claim}")
     site.destroy(claim.question.list_nodes(site), claim.question.list_disks(places))
-    if any(WITH_EMPTY_DISK in command for command in claim.commands):
+    if len(site.hosts) > 1 and any(WITH_EMPTY_DISK in command for command in claim.commands):
         oldest = clock.monotonic() - COPY_LOSS_SECONDS
         site.objects = {target: stored for target, stored in site.objects.items() if stored[1] < oldest}
     if claim.reads_continue:

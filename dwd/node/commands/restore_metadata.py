@@ -95,6 +95,8 @@ def _restore_copy(
         print_line(f"  kept      every change acknowledged before {format_instant(manifest.unix_ms)}")
         if result.warnings:
             print_line("  lost      all later changes, which may be more than the node's last 5 seconds")
+        elif manifest.journal is not None:
+            print_line("  lost      no acknowledged change, unless the copy was late")
         else:
             print_line("  lost      later changes: at most the node's last 5 seconds, unless the copy was late")
         print_line("            the history of metrics and repairs")

@@ -114,7 +114,7 @@ class CopyDirectory:
         if manifest is None:
             self._clear()
         else:
-            self._remove_unused_segments({segment.number for segment in manifest.segments})
+            self._remove_unused_segments(manifest.numbers)
         return manifest
 
     def _append(self, segment: Segment, records: Sequence[Record]) -> int:

@@ -1,7 +1,7 @@
 """Defines the manifest, which lists the files of a device's metadata copy. Replacing the manifest commits a change.
 
     DEVICE/metadata/manifest    u32 CRC-32C of the rest | u8 format = 1 | a `Manifest` as JSON       big-endian
-    DEVICE/metadata/NUMBER      a snapshot of one database, or log entries of all groups
+    DEVICE/metadata/NUMBER      a snapshot of one database, log entries of all groups, or the journal
 
 The manifest is not encrypted, so that a node without its key can tell that a copy exists.
 
@@ -106,6 +106,13 @@ class Manifest:
     """Encrypted `NodeFiles`."""
     groups: tuple[GroupCopy, ...]
     log: tuple[Segment, ...]
+    journal: Segment | None = None
+    """The file that gets the later entries. It may not exist yet. Releases before 2.0 ignore it."""
+
+    @property
+    def numbers(self) -> set[int]:
+        """The numbers of all files that a restore reads."""
+        return {segment.number for segment in (*self.segments, self.journal) if segment}
 
     @property
     def segments(self) -> list[Segment]:

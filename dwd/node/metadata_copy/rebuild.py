@@ -15,6 +15,7 @@ from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.store.databases import Databases, get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.net.keys.node_encryption import NodeKeyPair
+from dwd.node.metadata_copy.journal import include_journal, read_journal
 from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Snapshot
 from dwd.node.metadata_copy.records import read_records
 from dwd.raft.core.configuration_codec import encode_configuration
@@ -43,6 +44,7 @@ class Rebuilder:
 
     def __init__(self, files: Files, paths: Paths, device: Path, manifest: Manifest, key: NodeKeyPair) -> None:
         self._files, self._paths, self._device, self._manifest, self._key = files, paths, device, manifest, key
+        self._ends = {copy.group: copy for copy in include_journal(files, device, manifest, key).groups}
 
     def run(self, rng: Rng) -> None:
         writes, groups = [], self._manifest.groups
@@ -55,7 +57,7 @@ class Rebuilder:
         asyncio.run(self._write_log(writes, rng))
 
     def _restore_groups(self, databases: Databases, copies: Sequence[GroupCopy]) -> list[LogWrite]:
-        """Restores the groups to the manifest's log indexes, in one pass over the log. Returns their Raft states."""
+        """Restores the groups in one pass over the log and the journal. Returns their Raft states."""
         for copy in copies:
             self._create_database(databases, copy)
         with ExitStack() as stack:
@@ -63,8 +65,12 @@ class Rebuilder:
             for segment in self._manifest.log:
                 for group, record in read_records(self._files, self._device, segment, self._key):
                     if group in groups and 0 < groups[group][0].first_segment <= segment.number:
-                        _apply_record(*groups[group], record)
-            return [self._finish_group(copy, machine) for copy, machine in groups.values()]
+                        copy, machine = groups[group]
+                        _apply_write(copy, machine, decode_write(group, copy.replica, memoryview(record))[0])
+            for write, _ in read_journal(self._files, self._device, self._manifest, self._key):
+                if write.group in groups:
+                    _apply_write(self._ends[write.group], groups[write.group][1], write)
+            return [self._finish_group(self._ends[group], machine) for group, (_, machine) in groups.items()]
 
     def _create_database(self, databases: Databases, copy: GroupCopy) -> None:
         if copy.snapshot is not None:
@@ -128,8 +134,7 @@ def _build_member_removal(copy: GroupCopy, position: SnapshotMeta, term: Term) -
     return (Entry(index=index, term=term, kind=EntryKind.CONFIGURATION, stamp=stamp, payload=payload),)
 
 
-def _apply_record(copy: GroupCopy, machine: StateMachine, record: bytes) -> None:
-    write, _ = decode_write(copy.group, copy.replica, memoryview(record))
+def _apply_write(copy: GroupCopy, machine: StateMachine, write: LogWrite) -> None:
     applied = machine.position().index
     if entries := [entry for entry in write.entries if applied < entry.index <= copy.index]:
         if entries[0].index != applied + 1:

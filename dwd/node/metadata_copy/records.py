@@ -29,14 +29,21 @@ def encrypt_record(key: NodeKeyPair, segment: Segment, group: GroupId, content: 
     return group, encrypt_for(key.public, compressed, context=_build_context(segment, segment.batches + 1, group))
 
 
-def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair) -> Iterator[Record]:
-    """Yields the verified records of a segment. Raises Corrupt if the file is damaged or unreadable."""
+def read_records(
+    files: Files, device: Path, segment: Segment, key: NodeKeyPair, *, is_growing: bool = False
+) -> Iterator[Record]:
+    """Yields the verified records of a segment. Raises Corrupt if the file is damaged or unreadable.
+
+    A segment that `is_growing` is read past its recorded batches. A crash may have torn its last one.
+    """
     path, decompressor, sequence = device / DIRECTORY / str(segment.number), zstandard.ZstdDecompressor(), 0
+    is_torn_inside = False
     try:
         with closing(files.open(path, writable=False)) as file:
             scan = SegmentScan(file, journal=segment.journal, segment=segment.number, sequence=1)
-            for batch in islice(scan, segment.batches):
+            for batch in islice(scan, None if is_growing else segment.batches):
                 if isinstance(batch, Gap):
+                    is_torn_inside = batch.later is not None
                     break
                 sequence += 1
                 for frame, box in zip(batch.head.frames, batch.payloads, strict=True):
@@ -46,7 +53,7 @@ def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair)
                     yield GroupId(frame.group), decompressor.decompress(compressed)
     except StorageFailed as error:
         raise Corrupt("metadata_copy.damaged", error.message) from error
-    if sequence != segment.batches:
+    if sequence < segment.batches or is_torn_inside:
         raise Corrupt("metadata_copy.damaged", f"{path} is corrupt")
 
 

@@ -39,6 +39,7 @@ from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
+from dwd.node.metadata_copy.journal import include_journal
 from dwd.node.metadata_copy.key_shares import read_shares, rebuild_key
 from dwd.node.metadata_copy.manifest import (
     DIRECTORY,
@@ -109,7 +110,8 @@ def restore_metadata(
     manifests, warnings = find_manifests(settings, files, CALL_SECONDS)
     key = _obtain_key(_list_devices(settings), manifests, key_file, files) if needs_identity else _read_own_key(paths)
     copies = _select_copies(manifests, warnings, key, needs_data=needs_data)
-    device, manifest = next(iter(copies.items()))
+    reached = _read_journals(files, copies, key) if needs_data else copies
+    device, manifest = next(iter(reached.items()))
     node_files = decrypt_node_files(key, manifest.node_files)
     if is_automatic:
         require_replaced(paths, node_files.places, identity=needs_identity, data=needs_data)
@@ -124,8 +126,8 @@ def restore_metadata(
         _prepare_directories(files, paths, manifest)
         locks.enter_context(closing(lock_directory(paths.data)))
         if needs_data:
-            device = _rebuild_data(files, paths, copies, key, rng, warnings, force=force)
-            manifest = copies[device]
+            device = _rebuild_data(files, paths, copies, reached, key, rng, warnings, force=force)
+            manifest = reached[device]
             warnings += _find_later_writes(settings, device, LOSS_SECONDS_MAX)
         _record_restore(files, paths, manifest, clock, rng, with_data=needs_data)
         if needs_identity:
@@ -259,6 +261,15 @@ def _select_copies(
     return copies
 
 
+def _read_journals(files: Files, copies: Mapping[Path, Manifest], key: NodeKeyPair) -> dict[Path, Manifest]:
+    """Returns how far each copy gets with its journal, the newest first."""
+    reached = dict(copies)
+    for device, manifest in copies.items():
+        with suppress(Corrupt):  # the rebuild reports it, if it comes to this copy
+            reached[device] = include_journal(files, device, manifest, key)
+    return {device: reached[device] for device in sort_newest_first(reached)}
+
+
 def _build_no_copy_error(faults: Sequence[str]) -> NotFound:
     message = "; ".join(["no device has a copy of the metadata", *faults])
     hint = "mount the disks and list them as [[device]] in the --config file, or use `dwd init --from-backup`"
@@ -330,18 +341,19 @@ def _rebuild_data(
     files: Files,
     paths: Paths,
     copies: Mapping[Path, Manifest],
+    reached: Mapping[Path, Manifest],
     key: NodeKeyPair,
     rng: Rng,
     warnings: list[str],
     *,
     force: bool,
 ) -> Path:
-    """Rebuilds data_dir from the first intact copy, and returns that copy's device.
+    """Rebuilds data_dir from the first intact copy in the order of `reached`, and returns that copy's device.
 
     Adds a message to `warnings` for each corrupt copy that was skipped.
     """
-    newest = next(iter(copies.values()))
-    for device, manifest in copies.items():
+    newest = next(iter(reached.values()))
+    for device, manifest in reached.items():
         if abs(newest.unix_ms - manifest.unix_ms) > LOSS_SECONDS_MAX * 1000 and not force:
             hint = f"run `dwd restore-metadata --force` to use the older copy from {format_instant(manifest.unix_ms)}"
             raise SafetyRefused("metadata_copy.outdated", "; ".join(warnings), hint=hint)
@@ -349,7 +361,7 @@ def _rebuild_data(
             contents = dict(decrypt_node_files(key, manifest.node_files).data)
             files.write_durably(paths.data / RESTORING, contents.pop(paths.data_marker.name))
             _remove_partial_data(files, paths)
-            Rebuilder(files, paths, device, manifest, key).run(rng)
+            Rebuilder(files, paths, device, copies[device], key).run(rng)
         except Corrupt as error:
             warnings.append(f"the copy on {device} is unusable ({error.message})")
             continue
@@ -393,7 +405,7 @@ def _write_identity(paths: Paths, node_files: NodeFiles, key: NodeKeyPair) -> No
 
 def _record_restore(files: Files, paths: Paths, manifest: Manifest, clock: Clock, rng: Rng, *, with_data: bool) -> None:
     """Spools an audit event, which the daemon records when it starts."""
-    loss = f"changes and audit records after {format_instant(manifest.unix_ms)} are lost"
+    loss = f"the copy has the changes and audit records until {format_instant(manifest.unix_ms)}"
     event = AuditEvent(
         at_ms=clock.unix_ms(),
         kind=Kind.ADMIN,

@@ -20,7 +20,7 @@ import apsw
 
 from dwd.base.errors import Busy, Corrupt, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
+from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId, ReplicaId
 from dwd.base.limits import ballast_bytes
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.versions import KNOWN
@@ -30,11 +30,14 @@ from dwd.meta.store.generations import Generations
 from dwd.node.metadata_copy.node_files import NodeFiles
 from dwd.raft.core.types import MemberRole, SnapshotMeta
 from dwd.raft.host.host import Host
-from dwd.raft.ports import LogStore, StateMachine
+from dwd.raft.log.store import RaftLog
+from dwd.raft.ports import StateMachine
 from dwd.raft.status import GroupStatus
 from dwd.runtime.files import File, Files
 
 REPLICATING_NODES_MIN = 3
+Positions = dict[tuple[GroupId, ReplicaId], int]
+"""A log index for each replica."""
 
 
 @frozen
@@ -53,6 +56,11 @@ class Cut:
     node_files: NodeFiles
     groups: Mapping[GroupId, GroupStatus]
     reshardings: tuple[Resharding, ...]
+
+    @property
+    def needs_journal(self) -> bool:
+        """Whether no other machine has the changes, so that they must be in the copy before they are acknowledged."""
+        return bool(self.groups) and len(self.nodes) == 1
 
     @property
     def change_key(self) -> object:
@@ -81,11 +89,12 @@ class PinnedDatabase:
 class CopySource:
     """Gives read access to this node's Raft groups for copying. Their databases are below `root`."""
 
-    def __init__(self, *, host: Host, log: LogStore, files: Files, root: Path, vfs: str, cluster: ClusterId) -> None:
+    def __init__(self, *, host: Host, log: RaftLog, files: Files, root: Path, vfs: str, cluster: ClusterId) -> None:
         self.host, self.log = host, log
         self._files, self._root, self._vfs, self._cluster = files, root, vfs, cluster
         self.copied: set[GroupId] = set()
         """The groups that are being copied: those in the last `Cut`, and those in any manifest loaded since."""
+        self._uncopied: set[GroupId] = set()
         self._replay_ends = {group: host.status(group).last for group in host.groups()}
         self._descriptors: dict[Path, File] = {}
         self._pinning = asyncio.Lock()  # one snapshot's read transaction would block the checkpoint of the next
@@ -102,7 +111,13 @@ class CopySource:
             if (nodes < REPLICATING_NODES_MIN or was_copied) if status.failed else _is_only_voter(status):
                 groups[status.group] = status
         self.copied = set(groups)
+        self._uncopied = set(self.host.groups()) - self.copied
         return groups
+
+    def list_log_ends(self) -> Positions:
+        """Returns the last submitted entry of each group, except those that were found to need no copy."""
+        ends = ((group, self.log.find_end(group)) for group in self.host.groups() if group not in self._uncopied)
+        return {(group, end[0]): end[1] for group, end in ends if end is not None}
 
     def existed_at_start(self, group: GroupId) -> bool:
         return group in self._replay_ends

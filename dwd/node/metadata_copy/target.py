@@ -19,7 +19,8 @@ import structlog
 from dwd.base import backoff
 from dwd.base.disk_sets import list_disks
 from dwd.base.errors import Busy, DwError, NoSpace, NotFound, Unavailable
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, ReplicaId
+from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.node.blocks.devices import OwnDevice
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.device import DeviceProcess
@@ -94,7 +95,6 @@ class CopyTarget:
         reserve_share = context.settings.blocks.reserve_percent / 100
         self._directory = CopyDirectory(context.files, self.path, context.identity.cluster_id, device.id, reserve_share)
         self.scope: Scope | None = None
-        self.file_system = 0
         self.disks: frozenset[str] = frozenset()
         """The disks under the device. They are known once `is_loaded` has been true."""
         self.held = Holding()
@@ -110,6 +110,11 @@ class CopyTarget:
         """
         self.wants_cut = False
         """Whether the worker should update this copy before its next tick. Set after a load or a snapshot."""
+        self.is_late = False
+        """Whether changes are acknowledged without this copy, until its journal has caught up."""
+        self._is_round_due = False
+        self._round_began = math.inf
+        self._rounds: asyncio.Task[None] | None = None
         self._calls = DiskCalls()
         self._writer: CopyWriter | None = None
         self._update, self._snapshot = _Activity(RETRY_SECONDS_MAX), _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
@@ -141,6 +146,26 @@ class CopyTarget:
         """Whether the copy is stuck because its log entries or a required snapshot do not fit."""
         return isinstance(self.error, NoSpace) and (not self.is_being_updated or self.logged_at > self.committed_at)
 
+    @property
+    def has_journal(self) -> bool:
+        return self._writer is not None and self._writer.journal is not None
+
+    @property
+    def is_hung(self) -> bool:
+        """Whether a write to the journal has been running for so long that another device should take over."""
+        return self._context.clock.monotonic() - self._round_began > LOSS_SECONDS_MAX
+
+    def has_entry(self, group: GroupId, replica: ReplicaId, index: int) -> bool:
+        """Returns whether a restore from this device would have the log entry."""
+        journal = self._writer.journal if self._writer else None
+        return journal is not None and journal.positions.get((group, replica), 0) >= index
+
+    def start_round(self) -> None:
+        """Starts to append the newest entries to the journal, if there is one."""
+        self._is_round_due = True
+        if self._writer and self.has_journal and (self._rounds is None or self._rounds.done()):
+            self._rounds = self._spawn(self._update, self._append_rounds(self._writer))
+
     def load(self) -> None:
         """Starts to read the device's manifest, unless the manifest is already loaded."""
         if self._writer is None and self._is_idle():
@@ -153,6 +178,8 @@ class CopyTarget:
             return
         if writer.has_reached(cut):
             self.logged_at = self.committed_at = cut.monotonic
+            if self.is_late:
+                self.start_round()
             self._start_snapshot(writer, cut, sizes)
         else:
             self._start(self._update, self._advance(writer, cut, sizes))
@@ -166,20 +193,23 @@ class CopyTarget:
 
     def discard(self) -> None:
         """Starts to remove the copy. Call it until the target is no longer active."""
+        self.is_late = True
         self._cancel_snapshot()
         if self._writer is not None and self._is_idle():
             self._start(self._update, self._clear())
 
     def detach(self) -> None:
         """Stops all work on a device that is no longer open."""
-        self._writer = None
+        self._writer, self.is_late = None, True
         self._cancel_snapshot()
-        if self._update.task is not None:
-            self._update.task.cancel()
+        for task in (self._update.task, self._rounds):
+            if task is not None and task is not asyncio.current_task():
+                task.cancel()
 
     def _is_idle(self) -> bool:
         is_ready = self._update.is_ready(self._context.clock.monotonic())
         is_writing = self._snapshot.is_running() or self._sharing.is_running()
+        is_writing |= self._rounds is not None and not self._rounds.done()
         return is_ready and not is_writing and self._calls.is_idle()
 
     def _cancel_snapshot(self) -> None:
@@ -187,6 +217,9 @@ class CopyTarget:
             self._snapshot.task.cancel()
 
     def _start(self, activity: _Activity, work: Coroutine[Any, Any, None]) -> None:
+        activity.task = self._spawn(activity, work)
+
+    def _spawn(self, activity: _Activity, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         async def run() -> None:
             try:
                 await work
@@ -196,15 +229,28 @@ class CopyTarget:
                 activity.error = error
                 activity.back_off(self._context.clock.monotonic())
                 if activity is self._update:
-                    self._writer = None
-                    self._cancel_snapshot()
+                    self.detach()
 
-        activity.task = self._tasks.spawn(run(), name=str(self.path))
-        activity.task.add_done_callback(lambda _: work.close())  # it may be cancelled before it begins
-        activity.task.add_done_callback(lambda _: self._on_progress())
+        task = self._tasks.spawn(run(), name=str(self.path))
+        task.add_done_callback(lambda _: work.close())  # it may be cancelled before it begins
+        task.add_done_callback(lambda _: self._on_progress())
+        return task
+
+    async def _append_rounds(self, writer: CopyWriter) -> None:
+        while self._is_round_due:
+            self._is_round_due, self._round_began = False, self._context.clock.monotonic()
+            try:
+                if not await writer.append_round():
+                    self.wants_cut |= not self.is_late
+                elif not self.is_hung:
+                    self.is_late = False
+            finally:
+                self._round_began = math.inf
+            if self._is_round_due:
+                self._on_progress()
 
     async def _load(self) -> None:
-        scope, self.file_system = await self._calls.run(self._find_scope)
+        scope = await self._calls.run(self._find_scope)
         try:
             self.disks = await self._calls.run(partial(find_disks, self.path))
             reply = await self._send(Action.LOAD)
@@ -244,6 +290,7 @@ class CopyTarget:
         if await writer.advance(cut):
             self.committed_at = cut.monotonic
             self.is_active = self.has_copy = not cut.superseded
+            self.start_round()
         elif self.logged_at == self.committed_at:  # a snapshot has just become necessary
             self._snapshot.end_pause()
         self.logged_at = cut.monotonic
@@ -273,12 +320,12 @@ class CopyTarget:
         self._update.reset()
         self._snapshot = _Activity(SNAPSHOT_RETRY_SECONDS_MAX)
 
-    def _find_scope(self) -> tuple[Scope, int]:
+    def _find_scope(self) -> Scope:
         context, file_system = self._context, self.path.stat().st_dev
         is_forced = context.settings.blocks.metadata_copy is MetadataCopyMode.ALWAYS
         if is_forced or file_system != context.paths.data_marker.stat().st_dev:
-            return Scope.EVERYTHING, file_system
-        return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY, file_system
+            return Scope.EVERYTHING
+        return Scope.NOTHING if file_system == context.paths.identity.stat().st_dev else Scope.IDENTITY
 
     async def _send(self, request: Request) -> Reply:
         """Sends a request to the copy's directory, through the child process that serves the device if there is one.

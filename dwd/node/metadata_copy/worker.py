@@ -2,7 +2,7 @@
 
 The worker chooses the devices that keep a copy, and updates each copy every second. It also gives the devices their
 shares of the key. Raft log compaction and fragment deletion call into this module, and wait until the copies have
-caught up.
+caught up. So does every proposal on the only node of a cluster (`journal`).
 """
 
 from __future__ import annotations
@@ -12,13 +12,17 @@ import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 
+import structlog
+
 from dwd.base.errors import Busy, DwError
-from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LogIndex
 from dwd.blocks.devices import device_facts
 from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.blocks.placement.core.layout import decode_layout
+from dwd.blocks.placement.layouts import list_profiles_in_use
 from dwd.meta.copy_status import LAG, LOSS_SECONDS_MAX, CopyStatus
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import Topology
@@ -41,7 +45,7 @@ from dwd.runtime.config.sections import MetadataCopyMode
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
-COPIES = 2
+COPIES_MIN = 2
 TICK_SECONDS = 1.0
 UNNEEDED_TICK_SECONDS = 3.0
 FILES_SECONDS = 3.0
@@ -49,8 +53,12 @@ SIZES_SECONDS = 30.0
 LATE_DEVICES_SECONDS = 30.0
 """How long after startup to delay creating a second copy. A device that is still opening may already have one."""
 STOP_SECONDS = 2.0
+HOLD_SECONDS = LOSS_SECONDS_MAX
+"""How long a change waits for a copy. Later changes do not wait for that copy until it has caught up."""
 DELETES_HELD_SECONDS_MAX = 3600.0
 _LEAVING = frozenset({DeviceState.DRAINING, DeviceState.RETIRED, DeviceState.LOST})
+_decode_layout = lru_cache(maxsize=1)(decode_layout)
+_log = structlog.get_logger("dwd.node")
 
 OpenDevices = Callable[[], Sequence[OwnDevice]]
 
@@ -70,9 +78,12 @@ class MetadataCopy:
         self._known: dict[tuple[DeviceId, Path], CopyTarget] = {}
         self._targets: list[CopyTarget] = []
         """The known targets whose devices are open and writable."""
+        self._keepers: list[CopyTarget] | None = None
+        """The targets that should have a copy, or None until they have been chosen."""
         self._node_files: NodeFiles | None = None
         self._places = Places(identity=find_place(context.paths.identity), data=find_place(context.paths.data))
         self._key_disks = find_disks(context.paths.identity)
+        self._data_disks = find_disks(context.paths.data)
         self._sizes: dict[GroupId, int] = {}
         self._files_read_at = self._sizes_read_at = -math.inf
         self._files_index = 0
@@ -92,14 +103,14 @@ class MetadataCopy:
         with closing(source):
             async with Tasks(cls.name, lambda _name, error: context.on_fatal(error)) as tasks:
                 worker = cls(context, source, view, devices, tasks)
-                log.before_compact = worker.flush
+                log.before_compact, host.before_acknowledge = worker.flush, worker._wait_until_copied
                 unwatch = LAG.watch(lambda: [(worker.status.lag_seconds, {})])
                 try:
                     yield worker
                 finally:
                     unwatch()
                     await worker.flush(STOP_SECONDS)
-                    worker._is_closed = True
+                    worker._is_closed, log.on_write, host.before_acknowledge = True, None, None
 
     @property
     def quiet_seconds(self) -> float:
@@ -137,15 +148,49 @@ class MetadataCopy:
         if not is_allowed():
             raise Busy("metadata_copy.late", "the metadata copy still references these fragments", hint="try again")
 
-    async def _wait(self, condition: Callable[[], bool], cut_time: float, seconds: float) -> None:
+    async def _wait_until_copied(self, group: GroupId, index: LogIndex) -> None:
+        """Waits until every copy has the entry. A copy that fails or takes too long is left to catch up."""
+        if not self._known:
+            self._run_copy_step()
+        if self._source.log.on_write is None or (end := self._source.log.find_end(group)) is None:
+            return
+
+        def list_lacking() -> list[CopyTarget]:
+            return [target for target in self._list_awaited_targets() if not target.has_entry(group, end[0], index)]
+
+        needs_cut = group not in self._source.copied or not all(target.has_journal for target in list_lacking())
+        await self._wait(lambda: not list_lacking(), self._clock.monotonic() if needs_cut else None, HOLD_SECONDS)
+        if late := list_lacking():
+            for target in late:
+                target.is_late = True
+                _log.warning("changes are acknowledged without a late copy of the metadata", path=str(target.path))
+            self._publish_status()
+
+    def _list_awaited_targets(self) -> list[CopyTarget]:
+        def may_keep_copy(target: CopyTarget) -> bool:
+            if self._keepers is None:
+                return target.scope in {None, Scope.EVERYTHING}
+            return target in self._keepers or target.is_loading
+
+        return [target for target in self._targets if not target.is_late and may_keep_copy(target)]
+
+    def _start_rounds(self) -> None:
+        for target in self._keepers or ():
+            target.start_round()
+
+    async def _wait(self, condition: Callable[[], bool], cut_time: float | None, seconds: float) -> None:
+        """Waits up to `seconds` for the condition. If it takes a manifest, `cut_time` says how recent that must be."""
         if self._is_closed or condition():
             return
         reached = asyncio.Event()
-        self._waiters[reached], self._wanted_at = condition, max(self._wanted_at, cut_time)
+        self._waiters[reached] = condition
         try:
-            self._run_copy_step()
+            if cut_time is not None:
+                self._wanted_at = max(self._wanted_at, cut_time)
+                self._run_copy_step()
             with suppress(TimeoutError):
-                await asyncio.wait_for(reached.wait(), seconds)
+                async with asyncio.timeout(seconds):
+                    await reached.wait()
         finally:
             del self._waiters[reached]
 
@@ -165,11 +210,15 @@ class MetadataCopy:
             return
         self._update_targets()
         topology = self._view.topology_or_none()
+        is_off = self._context.settings.blocks.metadata_copy is MetadataCopyMode.NEVER
+        is_alone = topology is not None and len(topology.nodes) == 1
+        has_other_disk = any(target.scope in {None, Scope.EVERYTHING} for target in self._targets)
+        self._source.log.on_write = self._start_rounds if is_alone and has_other_disk and not is_off else None
         if all(target.scope is Scope.NOTHING and not target.is_active for target in self._known.values()):
             self.idle_seconds = UNNEEDED_TICK_SECONDS
-        elif topology is not None and (cut := self._capture_state(topology)) is not None:
+        elif topology is not None and (cut := self._capture_state(topology, is_off=is_off)) is not None:
             self.idle_seconds = UNNEEDED_TICK_SECONDS if cut.superseded else TICK_SECONDS
-            self._update_copies(cut)
+            self._update_copies(cut, topology)
             self._update_shares(cut, topology)
         self._publish_status()
 
@@ -192,7 +241,7 @@ class MetadataCopy:
         for target in set(before).difference(self._targets):
             target.detach()
 
-    def _capture_state(self, topology: Topology) -> Cut | None:
+    def _capture_state(self, topology: Topology, *, is_off: bool) -> Cut | None:
         """Captures every copied group's log position without yielding to the event loop.
 
         Returns None while the node is still starting.
@@ -200,7 +249,6 @@ class MetadataCopy:
         host, now = self._source.host, self._clock.monotonic()
         if not host.serves(CONTROL_GROUP):
             return None
-        is_off = self._context.settings.blocks.metadata_copy is MetadataCopyMode.NEVER
         groups = {} if is_off else self._source.find_unreplicated(len(topology.nodes))
         if not groups:
             self.status.complete_at = None
@@ -224,17 +272,20 @@ class MetadataCopy:
             reshardings=topology.shard_map.reshardings,
         )
 
-    def _update_copies(self, cut: Cut) -> None:
+    def _update_copies(self, cut: Cut, topology: Topology) -> None:
         if cut.superseded:  # every device is told, because one with an old copy may not be writable
+            self._keepers = []
             if any(target.is_active for target in self._known.values()):
                 for target in self._targets:
                     target.start_catch_up(cut, {})
             return
-        keepers = self._choose_copy_targets(cut)
+        self._keepers = keepers = self._choose_copy_targets(cut, self._count_wanted_copies(topology))
+        has_copy = any(target.has_copy for target in keepers)
         for target in self._targets:
             if target.scope is Scope.IDENTITY:
                 target.start_catch_up(replace(cut, groups={}), {})
             elif target in keepers:
+                target.is_late |= has_copy and not target.is_active  # its snapshots may take minutes
                 target.is_active = True
                 target.start_catch_up(cut, self._sizes)
             elif target.is_active:
@@ -256,23 +307,28 @@ class MetadataCopy:
             is_needed = not cut.superseded and target.scope is not Scope.NOTHING
             target.start_holding(holdings[target.device] if is_needed else Holding())
 
-    def _choose_copy_targets(self, cut: Cut) -> list[CopyTarget]:
+    def _count_wanted_copies(self, topology: Topology) -> int:
+        """Returns how many copies let the metadata survive as many lost disks as the strongest profile does."""
+        layout = _decode_layout(topology.layout.layout) if topology.layout else None
+        return max([COPIES_MIN, *(profile.losses_survived for profile in list_profiles_in_use(self._view, layout))])
+
+    def _choose_copy_targets(self, cut: Cut, wanted: int) -> list[CopyTarget]:
         """Returns the devices that should have a copy. No device loses its copy before enough others are up to date."""
         candidates = [target for target in self._targets if target.device in cut.devices and target.error is None]
-        healthy = [target for target in candidates if target.is_active]
+        healthy = [target for target in candidates if target.is_active and not target.is_hung]
         current = [target for target in healthy if cut.monotonic - target.committed_at <= LOSS_SECONDS_MAX]
-        if len(current) >= COPIES:
-            return current[:COPIES]
+        if len(current) >= wanted:
+            return current[:wanted]
         keepers = [target for target in self._targets if target.is_active and target.scope is Scope.EVERYTHING]
         if any(target.is_loading for target in self._targets):  # it may have a copy already
             return keepers
         spare = [target for target in candidates if not target.is_active]
         is_opening = sum(target.scope is not None for target in self._targets) < len(self._context.settings.devices)
-        wanted = COPIES
         if is_opening and cut.monotonic - self._context.started < LATE_DEVICES_SECONDS:
             wanted = 1
         while spare and len(healthy) < wanted:
-            spare.sort(key=lambda target: any(target.file_system == chosen.file_system for chosen in healthy))
+            used = self._data_disks.union(*(chosen.disks for chosen in healthy))
+            spare.sort(key=lambda target: not target.disks.isdisjoint(used))
             healthy.append(spare[0])
             keepers.append(spare.pop(0))
         return keepers
@@ -308,7 +364,9 @@ class MetadataCopy:
         if self.status.complete_at is not None:
             self.status.complete_at = max([self.status.complete_at, *(target.committed_at for target in targets)])
         self.status.has_copy = any(target.has_copy for target in targets)
-        self.status.committed_at = {target.device: target.committed_at for target in targets if target.has_copy}
+        is_synchronous = self._source.log.on_write is not None
+        holders = [t for t in targets if t.has_copy and not (is_synchronous and (t.is_late or not t.has_journal))]
+        self.status.committed_at = {target.device: target.committed_at for target in holders}
         errors = [(target, target.error) for target in targets] + [(t, t.share_error) for t in self._targets]
         self.status.errors = tuple(
             dict.fromkeys(f"{target.path}: {error.message}" for target, error in errors if error)

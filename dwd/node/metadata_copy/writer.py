@@ -1,7 +1,7 @@
 """Updates the backup of this node's metadata (the metadata copy) on one device.
 
 The writer appends Raft log entries, takes snapshots of databases, and replaces the manifest. The manifest lists the
-copy's files, which are called segments.
+copy's files, which are called segments. On the only node of a cluster, it also appends to the journal.
 
 Invariants:
 * A new manifest is written only if all Raft groups in it can be restored. Until then, the previous manifest and its
@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count
@@ -23,9 +23,10 @@ import structlog
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, LogIndex
 from dwd.base.json_form import to_json
-from dwd.base.units import DAY_SECONDS, MIB
+from dwd.base.units import DAY_SECONDS, KIB, MIB
 from dwd.node.context import ProcessContext
 from dwd.node.metadata_copy.directory import Append, Record, Send, Sweep
+from dwd.node.metadata_copy.journal import Journal
 from dwd.node.metadata_copy.manifest import (
     GroupCopy,
     Manifest,
@@ -47,6 +48,10 @@ from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
 
 ENTRIES_BYTES = MIB // 2
 PAGES_BYTES = 2 * MIB
+JOURNAL_BYTES = 16 * MIB
+"""The size at which the next manifest names a new journal."""
+INLINE_BYTES_MAX = 64 * KIB
+"""The most bytes that are encrypted on the event loop, because a thread would take longer."""
 REST_SECONDS_MAX = 1.0
 LOG_SHARE_MAX = 1 / 8
 """The maximum size of the copied log, as a fraction of the snapshots' total size. A longer log triggers a snapshot.
@@ -76,12 +81,12 @@ _log = structlog.get_logger("dwd.node")
 class CopyWriter:
     """Updates one device's copy, starting from its `stored` manifest.
 
-    One `advance` and one `take_snapshot` may run at the same time.
+    One `advance`, one `append_round` and one `take_snapshot` may run at the same time.
     """
 
     def __init__(self, context: ProcessContext, source: CopySource, send: Send, stored: Manifest | None) -> None:
         self._context, self._source, self._send = context, source, send
-        self._committed = {segment.number for segment in stored.segments} if stored else set[int]()
+        self._committed = stored.numbers if stored else set[int]()
         self._numbers = count(max(self._committed, default=0) + 1)
         self.stored = stored if stored and stored.key_id == compute_key_fingerprint(context.identity.sealing) else None
         self._groups = {copy.group: copy for copy in self.stored.groups} if self.stored else {}
@@ -99,6 +104,16 @@ class CopyWriter:
         """Until this monotonic time, only missing and overdue snapshots are taken."""
         self._writing = asyncio.Lock()
         self._content: object = None
+        self.journal: Journal | None = None
+        """The journal that this writer's last manifest names."""
+        self._journaling = asyncio.Lock()
+        self._is_journal_old = False
+        """Whether a snapshot has replaced log entries, which must not stay in the journal either."""
+
+    async def append_round(self) -> bool:
+        """Brings the journal up to date. Returns False if that takes an `advance` first. Raises DwError."""
+        async with self._journaling:
+            return self.journal is not None and await self.journal.append_round()
 
     def has_reached(self, cut: Cut) -> bool:
         """Returns whether the manifest on the disk is up to date with the state captured in `cut`."""
@@ -254,9 +269,14 @@ class CopyWriter:
             self._log[self._tail.number] = self._tail
             records.clear()
 
-    async def _append_to(self, segment: Segment, records: Iterable[Record]) -> Segment:
+    async def _append_to(self, segment: Segment, records: Sequence[Record]) -> Segment:
         key = self._context.identity.sealing
-        encrypted = await asyncio.to_thread(lambda: tuple(encrypt_record(key, segment, *record) for record in records))
+
+        def encrypt() -> tuple[Record, ...]:
+            return tuple(encrypt_record(key, segment, *record) for record in records)
+
+        is_small = sum(len(content) for _, content in records) <= INLINE_BYTES_MAX
+        encrypted = encrypt() if is_small else await asyncio.to_thread(encrypt)
         reply = await self._send(Append(segment, encrypted))
         return replace(segment, size=reply.size, batches=segment.batches + 1)
 
@@ -267,7 +287,7 @@ class CopyWriter:
                 continue
             del self._finished[group]
             if copy is not None and copy.start <= snapshot.index:
-                has_entries = copy.index > snapshot.index
+                has_entries, self._is_journal_old = copy.index > snapshot.index, True
                 self._groups[group] = replace(
                     copy,
                     snapshot=snapshot,
@@ -304,9 +324,29 @@ class CopyWriter:
             groups=tuple(copy for _, copy in sorted(self._groups.items())),
             log=tuple(self._log.values()),
         )
+        journal = self.journal
+        if journal and cut.needs_journal and journal.segment.size < JOURNAL_BYTES and not self._is_journal_old:
+            await self._store(manifest, journal)
+        else:
+            async with self._journaling:
+                await self._store(manifest, await self._begin_journal(manifest) if cut.needs_journal else None)
+        self._content = cut.change_key
+
+    async def _begin_journal(self, manifest: Manifest) -> Journal:
+        """Returns a new journal with the entries after the manifest, or the former one if only that has them all."""
+        journal = Journal(self._source, self._make_segment(), self._append_to)
+        journal.follow(manifest)
+        if not await journal.append_round() and self.journal is not None:
+            return self.journal
+        self._is_journal_old = False
+        return journal
+
+    async def _store(self, manifest: Manifest, journal: Journal | None) -> None:
+        manifest = replace(manifest, journal=journal.segment if journal else None)
         await self._send(manifest)
-        self.stored, self._content = manifest, cut.change_key
-        self._committed = {segment.number for segment in manifest.segments}
+        self.stored, self._committed, self.journal = manifest, manifest.numbers, journal
+        if journal is not None:
+            journal.follow(manifest)
 
     async def _delete_unused_segments(self) -> None:
         snapshots = [copy.snapshot for copy in self._groups.values()] + [pair[0] for pair in self._finished.values()]

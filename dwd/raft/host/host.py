@@ -58,6 +58,9 @@ READS_PER_TURN = 8
 class Host(HostView):
     """Runs all Raft groups of a node. Construct it on the event loop that runs it."""
 
+    before_acknowledge: Callable[[GroupId, LogIndex], Awaitable[None]] | None = None
+    """A callback that `propose` awaits once its command is applied, so that the entry can reach other disks."""
+
     def __init__(
         self,
         *,
@@ -243,7 +246,10 @@ class Host(HostView):
         """
         if len(payload) > COMMAND_BYTES_MAX:
             raise InvalidArgument("raft.command_too_large", f"a command must be at most {COMMAND_BYTES_MAX} bytes")
-        return await self._propose(group, payload, deadline)
+        applied = await self._propose(group, payload, deadline)
+        if self.before_acknowledge is not None:
+            await self.before_acknowledge(group, applied.index)
+        return applied
 
     async def read_index(self, group: GroupId, *, deadline: float) -> LogIndex:
         """Waits until the local state machine has applied everything committed before the call, so that a following

@@ -20,7 +20,7 @@ import structlog
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, LogIndex
+from dwd.base.ids import GroupId, LogIndex, ReplicaId
 from dwd.base.units import MIB
 from dwd.raft.core.types import EMPTY_SNAPSHOT, Entry, SnapshotMeta
 from dwd.raft.log.bounds import SEGMENT_BYTES, Compaction, LogNote, LogSegments, Removal
@@ -88,6 +88,8 @@ class RaftLog:
             self._space.record_recovered_ages(index, opened.logs[group].entries)
         self.before_compact: Callable[[], Awaitable[object]] | None = None
         """A callback that is awaited before entries are discarded, so that another reader of the log can catch up."""
+        self.on_write: Callable[[], None] | None = None
+        """A callback for each submitted write. Its entries can be read at once, before they are durable."""
         self._ticket = 0
         self._removing: asyncio.Future[list[int]] | None = None
 
@@ -143,7 +145,15 @@ class RaftLog:
 
         A coroutine function would submit them one event loop iteration later, which is slow on a busy loop.
         """
-        return _await_all([self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)])
+        futures = [self._submit(part) for part in _split_submissions(writes, self._options.batch_bytes)]
+        if self.on_write is not None:
+            self.on_write()
+        return _await_all(futures)
+
+    def find_end(self, group: GroupId) -> tuple[ReplicaId, int] | None:
+        """Returns the group's replica and the index of its last submitted entry, or None if it has no log."""
+        index = self._groups.get(group)
+        return None if index is None else (index.replica, index.submitted_last)
 
     async def read(self, group: GroupId, first: LogIndex, last: LogIndex, bytes_max: int) -> tuple[Entry, ...]:
         index = self._groups.get(group)

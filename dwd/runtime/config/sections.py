@@ -340,7 +340,7 @@ class Blocks(Section):
     metadata_copy: MetadataCopyMode = Field(
         default=MetadataCopyMode.AUTO,
         description=(
-            "Copy the metadata that no other node has to two devices, and split its key among the devices. "
+            "Copy the metadata that no other node has to two or more devices, and split its key among the devices. "
             "auto: only to devices on another file system than data_dir."
         ),
     )

@@ -11,12 +11,18 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from dwd.base.ids import CONTROL_GROUP, GroupId
+import pytest
+
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.marker import format_device
+from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.control.commands import BeginResharding, CreateUser
 from dwd.meta.core.control.rows import NodeAddresses
+from dwd.meta.core.migrations.commands import BY_FOUNDING
+from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
+from dwd.meta.core.versions import NEWEST
 from dwd.meta.store.databases import Databases, list_stored_groups
 from dwd.node.config.load import load
 from dwd.node.context import load_context
@@ -46,7 +52,7 @@ FILES, CLOCK, RNG = OsFiles(), SystemClock(), SystemRng()
 
 
 class CopiedNode:
-    """Has three devices. Only the copy goes by `clock`, and it works only when a test asks."""
+    """Has three devices. Only the copy goes by `clock`, and its worker runs only when a test asks."""
 
     def __init__(self, root: Path) -> None:
         self.root, self.disks = root, [root / f"disk{number}" for number in range(3)]
@@ -137,6 +143,12 @@ class CopiedNode:
         await self.meta.control(CreateUser(name=name), deadline=soon())
         self.clock.advance(0.001)
 
+    def kill(self) -> None:
+        """Keeps the copy from getting anything more, even at the end of `run`."""
+        self.copy._is_closed = True
+        for target in self.copy._targets:
+            target.detach()
+
     def read_manifests(self) -> dict[Path, Manifest]:
         return {disk: manifest for disk in self.disks if (manifest := read_manifest(FILES, disk))}
 
@@ -163,3 +175,37 @@ class CopiedNode:
         return await asyncio.to_thread(
             restore_metadata, self.settings, self.key, files=files, clock=CLOCK, rng=RNG, force=force
         )
+
+
+async def assert_restores(node: CopiedNode) -> None:
+    hashes = node.lose_metadata_disk()
+    await node.restore()
+    assert node.hash_groups() == hashes
+
+
+async def prepare_resharding(node: CopiedNode, monkeypatch: pytest.MonkeyPatch) -> Resharder:
+    meta = node.meta
+    for group in node.host.groups():
+        for version in range(meta.version(group) + 1, NEWEST + 1):
+            await meta.set_version(group, version, deadline=soon(), by=BY_FOUNDING)
+    monkeypatch.setattr(meta.freshness, "require", lambda: None)
+    return Resharder(
+        node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK, before_end=node.copy.flush
+    )
+
+
+async def reshard(node: CopiedNode, resharder: Resharder, job: int, parents: tuple[GroupId, ...]) -> None:
+    """Splits one shard, or merges two."""
+    meta = node.meta
+    for child in parents if len(parents) > 1 else ():
+        while (await meta.shard(child, TrimShard(limit=100), deadline=soon())).more:
+            pass
+    begin = BeginResharding(job=JobId(job), parents=parents, cut=b"m", voters=(node.id,))
+    receipt = await meta.control(begin, deadline=soon())
+    await meta.shard(parents[0], CloseShard(resharding=receipt.count), deadline=soon())
+    deadline = soon()
+    while parents[0] in node.host.groups():
+        assert CLOCK.monotonic() < deadline
+        node.clock.advance(0.001)
+        await resharder.work()
+        await asyncio.sleep(0)

@@ -12,23 +12,17 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NoSpace, NotFound, SafetyRefused, StorageFailed
-from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.units import GIB, MIB
 from dwd.blocks.devices.device_facts import DeviceState
-from dwd.cluster.sharding.resharder import Resharder
-from dwd.meta.core.control.commands import BeginResharding
-from dwd.meta.core.migrations.commands import BY_FOUNDING
-from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
-from dwd.meta.core.versions import NEWEST
 from dwd.node.data_dir.paths import save_peers
-from dwd.node.metadata_copy import search, writer
+from dwd.node.metadata_copy import search, worker, writer
 from dwd.node.metadata_copy.directory import Action, CopyDirectory
 from dwd.node.metadata_copy.key_shares import KeyShares
 from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
 from dwd.node.metadata_copy.worker import MetadataCopy
 from dwd.testing.faulty_files import FaultyFiles
-from tests.support.fakes.copied_node import CLOCK, FILES, CopiedNode
-from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.copied_node import FILES, CopiedNode, assert_restores, prepare_resharding, reshard
 
 pytestmark = pytest.mark.slow
 
@@ -43,12 +37,6 @@ async def run_and_add(node: CopiedNode, user: str) -> None:
         await node.catch_up()
         await node.add_user(user)
         await node.catch_up()
-
-
-async def assert_restores(node: CopiedNode) -> None:
-    hashes = node.lose_metadata_disk()
-    await node.restore()
-    assert node.hash_groups() == hashes
 
 
 def read_disks(node: CopiedNode) -> dict[Path, bytes]:
@@ -160,38 +148,11 @@ async def test_snapshot_is_consistent_when_the_group_changes_meanwhile(
         return read(pinned, offset, length)
 
     monkeypatch.setattr("dwd.meta.store.database.BUSY_MS", 1)
+    monkeypatch.setattr(worker, "HOLD_SECONDS", 0.01)
     monkeypatch.setattr(writer, "PAGES_BYTES", 16_384)
     monkeypatch.setattr(PinnedDatabase, "read", read_after_change)
     await run_and_add(node, "ann")
     await assert_restores(node)
-
-
-async def prepare_resharding(node: CopiedNode, monkeypatch: pytest.MonkeyPatch) -> Resharder:
-    meta = node.meta
-    for group in node.host.groups():
-        for version in range(meta.version(group) + 1, NEWEST + 1):
-            await meta.set_version(group, version, deadline=soon(), by=BY_FOUNDING)
-    monkeypatch.setattr(meta.freshness, "require", lambda: None)
-    return Resharder(
-        node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK, before_end=node.copy.flush
-    )
-
-
-async def reshard(node: CopiedNode, resharder: Resharder, job: int, parents: tuple[GroupId, ...]) -> None:
-    """Splits one shard, or merges two."""
-    meta = node.meta
-    for child in parents if len(parents) > 1 else ():
-        while (await meta.shard(child, TrimShard(limit=100), deadline=soon())).more:
-            pass
-    begin = BeginResharding(job=JobId(job), parents=parents, cut=b"m", voters=(node.id,))
-    receipt = await meta.control(begin, deadline=soon())
-    await meta.shard(parents[0], CloseShard(resharding=receipt.count), deadline=soon())
-    deadline = soon()
-    while parents[0] in node.host.groups():
-        assert CLOCK.monotonic() < deadline
-        node.clock.advance(0.001)
-        await resharder.work()
-        await asyncio.sleep(0)
 
 
 async def test_new_shards_are_restored_from_their_parents_before_they_have_snapshots(
@@ -224,6 +185,7 @@ async def test_delete_waits_for_one_copy_when_the_other_disk_hangs(
         await node.catch_up()
         hung, healthy = node.list_current()
         monkeypatch.setattr(CopyDirectory, "_execute", hang)
+        monkeypatch.setattr(worker, "HOLD_SECONDS", 0.05)
         await node.add_user("ann")
         await node.copy.wait_until_deletable(0)
         assert node.list_current() == [healthy]

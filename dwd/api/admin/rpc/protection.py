@@ -75,6 +75,9 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
     ):
         return
     redundancy.stored.CopyFrom(sum_protection([answer.redundancy.stored for answer in answers]))
+    if len(reply.nodes) == 1:
+        for answer in answers:
+            _add_metadata_tolerance(redundancy.stored, answer)
     if redundancy.stored.single_copy_blocks:
         redundancy.fully_redundant = False
     if any(device.state == "unreachable" for device in reply.devices) and not redundancy.blocks_degraded:
@@ -85,6 +88,25 @@ def add_protection(reply: pb.ClusterStatusReply, answers: Collection[pb.NodeStat
         reply.reasons.append(
             "some blocks cannot be read; `dwctl heal damaged` lists their objects, or what else holds them"
         )
+
+
+def _add_metadata_tolerance(stored: pb.StoredProtection, answer: pb.NodeStatusReply) -> None:
+    """Adds how many disks the only node can lose, its first among them, and still restore its metadata and key."""
+    storage = answer.storage
+
+    def count_other_disks(devices: Collection[str], own: Sequence[pb.DiskSet]) -> int:
+        used, count = {disk for disk_set in own for disk in disk_set.disks}, 0
+        for device in answer.devices:
+            disks = {disk for disk_set in device.disks for disk in disk_set.disks}
+            if device.id in devices and disks and disks.isdisjoint(used):
+                used, count = used | disks, count + 1
+        return count
+
+    if copies := count_other_disks(storage.metadata_copies, storage.data_disks):
+        whole, shares = (
+            count_other_disks(held, storage.key_disks) for held in (storage.whole_keys, storage.key_shares)
+        )
+        stored.metadata_disk_failures_tolerated = min(copies, max(whole, shares - 1))
 
 
 def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:

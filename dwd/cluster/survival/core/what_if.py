@@ -181,7 +181,9 @@ class WhatIf:
         replaced = self.hardware.select_disks(data_dirs=loss.data_dirs).devices
         has_all_devices = self.hardware.list_devices(damaged) - replaced <= self.readable - loss.devices
         has_all_nodes = not loss.nodes and len(self.running) == len(self.snapshot.topology.nodes)
-        text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
+        text = f"{name} would stop until it is restored from the copy on its devices"
+        if len(self.snapshot.topology.nodes) > 1:  # only a node that is alone waits for its copy
+            text += ", without its last 5 seconds"
         commands: tuple[str, ...] = (f"systemctl start dwd # on {name}, {WITH_EMPTY_DISK}",)
         if not (has_all_devices and has_all_nodes):  # a start would wait for what may have later changes
             restore = f"dwd restore-metadata {CONFIG_OPTION}" + ("" if has_all_devices else " --force")

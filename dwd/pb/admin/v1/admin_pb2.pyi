@@ -1304,6 +1304,7 @@ class StoredProtection(_message.Message):
     SUSPECT_DEVICES_FIELD_NUMBER: _builtins.int
     DEVICES_CHANGED_MS_FIELD_NUMBER: _builtins.int
     BLOCKS_WITHOUT_SECOND_COPY_FIELD_NUMBER: _builtins.int
+    METADATA_DISK_FAILURES_TOLERATED_FIELD_NUMBER: _builtins.int
     single_copy_blocks: _builtins.int
     """The number of blocks that were stored with only one copy."""
     underprotected_blocks: _builtins.int
@@ -1320,6 +1321,10 @@ class StoredProtection(_message.Message):
     """In one node's report: the time of the last change of a device or node that it knows of, in Unix milliseconds."""
     blocks_without_second_copy: _builtins.int
     """The degraded blocks that are stored on only one node or device, until repair adds their second copy."""
+    metadata_disk_failures_tolerated: _builtins.int
+    """How many disks of the only node can fail before its metadata or its key is lost. Absent with several nodes, and
+    without a current copy of the metadata on another disk.
+    """
     @_builtins.property
     def unconverted_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 20 buckets that store single copies, although their profile has redundancy."""
@@ -1346,21 +1351,26 @@ class StoredProtection(_message.Message):
         suspect_devices: _abc.Iterable[_builtins.str] | None = ...,
         devices_changed_ms: _builtins.int | None = ...,
         blocks_without_second_copy: _builtins.int = ...,
+        metadata_disk_failures_tolerated: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_metadata_disk_failures_tolerated", b"_metadata_disk_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "metadata_disk_failures_tolerated", b"metadata_disk_failures_tolerated", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "blocks_without_second_copy", b"blocks_without_second_copy", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "suspect_devices", b"suspect_devices", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_metadata_disk_failures_tolerated", b"_metadata_disk_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "blocks_without_second_copy", b"blocks_without_second_copy", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "metadata_disk_failures_tolerated", b"metadata_disk_failures_tolerated", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "suspect_devices", b"suspect_devices", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015
     _WhichOneofReturnType__devices_changed_ms: _TypeAlias = _typing.Literal["devices_changed_ms"]  # noqa: Y015
     _WhichOneofArgType__devices_changed_ms: _TypeAlias = _typing.Literal["_devices_changed_ms", b"_devices_changed_ms"]  # noqa: Y015
+    _WhichOneofReturnType__metadata_disk_failures_tolerated: _TypeAlias = _typing.Literal["metadata_disk_failures_tolerated"]  # noqa: Y015
+    _WhichOneofArgType__metadata_disk_failures_tolerated: _TypeAlias = _typing.Literal["_metadata_disk_failures_tolerated", b"_metadata_disk_failures_tolerated"]  # noqa: Y015
     _WhichOneofReturnType__node_failures_tolerated: _TypeAlias = _typing.Literal["node_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__node_failures_tolerated: _TypeAlias = _typing.Literal["_node_failures_tolerated", b"_node_failures_tolerated"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__device_failures_tolerated) -> _WhichOneofReturnType__device_failures_tolerated | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__devices_changed_ms) -> _WhichOneofReturnType__devices_changed_ms | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__metadata_disk_failures_tolerated) -> _WhichOneofReturnType__metadata_disk_failures_tolerated | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_failures_tolerated) -> _WhichOneofReturnType__node_failures_tolerated | None: ...
 

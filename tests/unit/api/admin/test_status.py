@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
+from dwctl.views.status_page import render_protection
 from dwd.api.admin.rpc import cluster_health, status
+from dwd.api.admin.rpc.protection import add_protection
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.ids import AUDIT_GROUP, group_kind
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -130,3 +132,22 @@ def test_group_is_shown_as_its_leader_of_the_highest_term_sees_it() -> None:
     ]
     status._add_groups(made, (0, 1, 2), views)  # type: ignore[arg-type]
     assert [(g.group, g.term, g.kind) for g in made.groups] == [(0, 5, ""), (1, 2, ""), (2, 0, "shard")]
+
+
+@pytest.mark.parametrize(
+    ("copies", "shares", "whole", "survived"),
+    [("bc", "bcd", "a", 2), ("bc", "bc", "a", 1), ("b", "", "ab", 1), ("bB", "bBcd", "a", 1), ("bc", "", "a", 0)],
+)
+def test_status_says_if_the_metadata_survives_fewer_disks_than_the_blocks(copies, shares, whole, survived) -> None:
+    """The metadata is on disk a. The devices b and B share a disk."""
+    first = [pb.DiskSet(disks=["a"])]
+    storage = {"metadata_copies": list(copies), "key_shares": list(shares), "whole_keys": list(whole)}
+    answer = pb.NodeStatusReply(
+        storage={"data_disks": first, "key_disks": first, **storage},
+        devices=[{"id": name, "disks": [{"disks": [name.lower()]}]} for name in "abBcd"],
+        redundancy={"stored": {"device_failures_tolerated": 2}},
+    )
+    made = pb.ClusterStatusReply(nodes=[{"name": "n1"}], redundancy={"blocks_degraded": 0})
+    add_protection(made, [answer])
+    assert made.redundancy.stored.metadata_disk_failures_tolerated == survived
+    assert (f"only {survived} disk" in render_protection(made)) == (survived < 2)
