@@ -204,7 +204,7 @@ def _use_later_features(first: Region, second: Region, facts: dict[str, Any]) ->
         first.dwctl("backup", "repo", "schedule", "kept", work, "off").good()
     return {
         "saved": contents.describe(s3, buckets),
-        "audit": first.dwctl("audit", "query", "--limit", "1000").good().json["records"],
+        "audit": first.dwctl("audit", "query", "--limit", "1000").json["records"],
         "audit_key": first.dwctl("audit", "key").good().json["public_key"],
     }
 

@@ -260,7 +260,7 @@ def require_audit_log(region: Region, facts: dict[str, Any]) -> None:
     old = facts["audit"]
 
     def records() -> list[dict[str, Any]]:
-        found = region.dwctl("audit", "query", "--limit", "1000").good().json["records"]
+        found = region.dwctl("audit", "query", "--this-region", "--limit", "1000").good().json["records"]
         assert any(one["target"] == "large" and one["action"] == "s3:DeleteObject" for one in found[len(old) :])
         return list(found)
 

@@ -21,9 +21,11 @@ def world(tmp_path_factory):
 
 def test_every_audit_query_names_the_other_region(world):
     eu, notice = world.clusters["eu"], "not requests to us"
-    for words in (("audit", "query"), ("audit", "tail"), ("audit", "export", "-"), ("sql", "SELECT 1 FROM audit")):
-        assert notice in eu.dwctl(*words, json_out=False).good().err
-    assert eu.dwctl("audit", "query").good().json["omitted_regions"] == ["us"]
+    for words in (("audit", "query"), ("audit", "tail"), ("audit", "export", "-")):
+        ran = eu.dwctl(*words, json_out=False)
+        assert (ran.code, notice in ran.err) == (5, True)
+    assert notice in eu.dwctl("sql", "SELECT 1 FROM audit", json_out=False).good().err
+    assert eu.dwctl("audit", "query", "--this-region").good().json["omitted_regions"] == ["us"]
     link = eu.dwctl("console").good().json["url"]
     assert notice in Visitor.by_link(link).get("/ui/audit").text
     bearer = {"Authorization": f"Bearer {eu.dwctl('token', 'create', 'a', '--role', 'auditor').good().json['secret']}"}

@@ -137,7 +137,7 @@ def test_override_ends_the_wait_for_paused_replication_for_one_return(world):
         assert world.dwctl("eu", "region", "undrain", "eu").good().json["catching_up"]
         assert "may serve outdated objects" in world.dwctl("eu", *command, json_out=False).good().out
         assert probe(world, "eu") == {200}
-    assert "UndrainRegion" in world.dwctl("eu", "audit", "query").good().out
+    assert "UndrainRegion" in world.dwctl("eu", "audit", "query", "--this-region").good().out
     world.dwctl("eu", "region", "resume", "us").good()
     until("eu is current", lambda: "returned" not in reasons(world, "eu"))
 

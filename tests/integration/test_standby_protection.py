@@ -230,7 +230,7 @@ def break_audit_log(us: Standby) -> None:
     until("n1 has the record", lambda: sql(us.cluster, "n1", PLANS))
     us.run(f"raft transfer {GROUP} --to n1")
     sql(us.cluster, "n1", FORGE)
-    us.refuses("audit", "AuditChainBroken", lambda: us.cluster.dwctl("audit", "query"))
+    us.refuses("audit", "AuditChainBroken", lambda: us.cluster.dwctl("audit", "query", "--this-region"))
     us.passes()
     for name in ("n1", "n2"):
         until(f"{name} has left", lambda: us.run(f"raft member remove {GROUP} {name} --force --yes"))  # noqa: B023

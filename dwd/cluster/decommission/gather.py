@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -23,12 +23,14 @@ from dwd.blocks.placement.goals import group_buckets_by_policy
 from dwd.blocks.placement.policies import predict_drain_conversions
 from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
+from dwd.cluster.decommission.arguments import Details
 from dwd.cluster.decommission.core.departure import Departure, Forecast, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.cluster.decommission.core.hardware import describe_hardware, list_unreadable_devices
 from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
+from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.view import ControlView
 
 T = TypeVar("T")
@@ -68,6 +70,8 @@ class Survey:
     """A callback that asks all nodes which blocks their downloads still need. It is None until the daemon sets it."""
     forecast: Forecast | None = None
     """The survival model's forecast for the plans of departures. It is None until the daemon sets it."""
+    before_removal: Callable[[RunningJob, Details], Awaitable[None]] | None = None
+    """A callback that a job awaits before it removes a node, whose certificate is rejected from then on."""
 
     def __init__(self, *, meta: MetaClient, topology: Topology, fleet: Fleet, clock: Clock) -> None:
         self.meta = meta

@@ -27,7 +27,7 @@ from dwd.cluster.decommission.core.departure import plan_layout_without
 from dwd.cluster.decommission.core.facts import GroupFacts
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.gather import Survey
-from dwd.meta.core.control.commands import ApplyLayout, SetNodeStanding
+from dwd.meta.core.control.commands import ApplyLayout, RemoveNode, SetNodeStanding
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import RunningJob
@@ -67,6 +67,12 @@ class Mover:
     async def set_node_state(self, job: RunningJob, node: NodeId, standing: NodeStanding) -> None:
         """Sets the node's state, such as active or draining."""
         await job.control(SetNodeStanding(node=node, standing=standing))
+
+    async def remove_node(self, job: RunningJob, details: Details) -> None:
+        """Deletes the node from the cluster's topology, for good."""
+        if self._survey.before_removal is not None:
+            await self._survey.before_removal(job, details)
+        await job.control(RemoveNode(node=details.node_id))
 
     async def start_draining(self, job: RunningJob, details: Details) -> None:
         """Marks the node as draining, and then checks again that the node can leave safely.

@@ -31,7 +31,7 @@ from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
-from dwd.meta.core.control.commands import RemoveNode, SetDeviceState
+from dwd.meta.core.control.commands import SetDeviceState
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -102,7 +102,7 @@ class RemoveKind:
                 await job.report(cursor=str(left).encode(), flush=True)
             case 3:
                 await decommission_devices(job, mover, details)
-                await job.control(RemoveNode(node=node))
+                await mover.remove_node(job, details)
             case 4:
                 await mover.wait_for_replica_moves(job, node, name=name, everything=True)
             case _:

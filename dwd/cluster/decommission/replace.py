@@ -28,7 +28,6 @@ from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import Mover
 from dwd.cluster.decommission.remove import decommission_devices, reactivate_node, warn_of_down_nodes
-from dwd.meta.core.control.commands import RemoveNode
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -116,7 +115,7 @@ class ReplaceKind:
         if row is not None and row.standing is NodeStanding.ACTIVE:
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
         await decommission_devices(job, self._mover, details)
-        await job.control(RemoveNode(node=details.node_id))
+        await self._mover.remove_node(job, details)
 
     async def verify(self, job: RunningJob) -> None:
         """Checks that the old node is no longer a member of the cluster."""

@@ -63,7 +63,9 @@ async def _export(transfer: Transfer) -> Reply:
         nonlocal name
         async with aclosing(view.stream("Audit/ExportAudit", filter=_parse_filter(view), format=form)) as pieces:
             async for piece in pieces:
-                if piece.stale:
+                if piece.gaps:
+                    name = f"audit-incomplete.{form}"
+                elif piece.stale:
                     name = f"audit-may-lack-newer-records.{form}"
                 if piece.data:
                     yield piece.data

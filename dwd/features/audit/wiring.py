@@ -17,6 +17,7 @@ from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.audit.recording.quota import Quota
 from dwd.features.audit.retention.guard import install_archive_guard
+from dwd.features.audit.spools import wait_for_spool
 from dwd.features.context import FeatureContext
 from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.store.databases import Databases
@@ -36,6 +37,8 @@ def start(context: FeatureContext) -> None:
     context.workers.add(context.stack.enter_context(hook))
     install_archive_guard(middleware, meta.view)
     middleware.admin_checks.append(partial(record_job_start, middleware))
+    survey = context.survival.assessor.survey
+    survey.before_removal = partial(wait_for_spool, survey, context.get(AuditContext).recorder)
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:
@@ -44,7 +47,7 @@ def workers(context: FeatureContext) -> tuple[Worker, ...]:
 
 def add_status(context: FeatureContext, reply: Any) -> None:
     status = context.get(AuditContext).recorder.status()
-    reply.node.audit_lost = status.lost
+    reply.node.audit_lost, reply.node.audit_behind_seconds = status.lost, status.behind_seconds
     if status.stalled:
         reply.node.audit_waiting = status.waiting
 

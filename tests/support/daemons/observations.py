@@ -15,7 +15,7 @@ from tests.support.daemons.harness import Cluster
 
 
 def recorded(cluster: Cluster, *conditions: str) -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = cluster.dwctl("audit", "query", *conditions).good().json["records"]
+    found: list[dict[str, Any]] = cluster.dwctl("audit", "query", "--this-region", *conditions).good().json["records"]
     return found
 
 

@@ -26,15 +26,32 @@ class Splunk(Vendor):
     poison = "\0"
     counts_from = 0
     success_code = 0
+    unindexed: list[dict[str, object]] | None = None
+    """With indexer acknowledgment, the accepted events. They are indexed at the next question about them."""
 
     def answer(self, call: Call) -> Reply:
         if call.headers["authorization"] != f"Splunk {self.key}" or self.revoked:
             return 403, {"text": "Invalid token", "code": 4}
+        if self.unindexed is not None:
+            return self._answer_with_acknowledgment(call, self.unindexed)
         for number, line in enumerate(call.body.decode().splitlines(), self.counts_from):
             if self.poison in line:
                 return 400, {"text": "Invalid data format", "code": 6, "invalid-event-number": number}
             self.taken.append(json.loads(line)["event"])
         return 200, {"text": "Success", "code": self.success_code}
+
+    def _answer_with_acknowledgment(self, call: Call, unindexed: list[dict[str, object]]) -> Reply:
+        if "x-splunk-request-channel" not in call.headers:
+            return 400, {"text": "Data channel is missing", "code": 10}
+        if not call.path.endswith("/ack"):
+            unindexed += [
+                json.loads(line)["event"] for line in call.body.splitlines() if self.poison.encode() not in line
+            ]
+            return 200, {"text": "Success", "code": 0, "ackId": 0}
+        is_indexed = bool(unindexed)
+        self.taken += unindexed
+        unindexed.clear()
+        return 200, {"acks": {str(number): is_indexed for number in call.document["acks"]}}
 
 
 class Elastic(Vendor):

@@ -160,3 +160,18 @@ def test_export_fails_when_the_trail_has_no_quorum(dwctl: Dwctl, node: Node, *, 
     node.answers["ExportAudit"] = [pb.AuditPiece(data=b"a", stale=stale)]
     ran = dwctl("audit", "export", "-")
     assert (ran.code, ran.out, "no quorum" in ran.err) == (5 if stale else 0, "a", stale)
+
+
+@pytest.mark.parametrize("words", [("query",), ("tail",), ("export", "-")])
+def test_result_without_the_other_regions_fails_unless_that_was_asked_for(dwctl: Dwctl, node: Node, words) -> None:
+    node.answers["QueryAudit"] = page(1, omitted_regions=["us"])
+    node.answers["ExportAudit"] = [pb.AuditPiece(data=b"s3:GetObject", omitted_regions=["us"])]
+    ran = dwctl("audit", *words)
+    assert (ran.code, "s3:GetObject" in ran.out, "not requests to us" in ran.err) == (5, True, True)
+    assert dwctl("audit", *words, "--this-region").code == 0
+
+
+def test_export_that_lacks_a_part_of_its_period_is_written_and_fails(dwctl: Dwctl, node: Node, tmp_path: Path) -> None:
+    node.answers["ExportAudit"] = [pb.AuditPiece(data=b"rest", gaps=["the records before noon have expired"])]
+    ran = dwctl("audit", "export", str(tmp_path / "trail.csv"), "--since", "1d")
+    assert (ran.code, "have expired" in ran.err, (tmp_path / "trail.csv").read_text()) == (5, True, "rest")

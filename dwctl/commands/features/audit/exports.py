@@ -12,13 +12,12 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwctl.commands.features.audit import filters
-from dwctl.commands.features.audit.records import STALE
+from dwctl.commands.features.audit.records import STALE, build_regions_error
 from dwctl.files import convert_file_errors, replace_atomically, write_atomically
 from dwctl.gaps import incomplete_error
-from dwctl.output import Output, print_bytes, print_stderr
+from dwctl.output import Output, print_bytes
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import DwError, InvalidArgument
-from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
 if TYPE_CHECKING:
@@ -47,11 +46,13 @@ def export(
     ] = None,
     only: filters.ExportFilter = filters.Filter(),
     with_verifier: VerifierFlag = False,
+    this_region: filters.ThisRegionFlag = False,
     context: ContextOption = None,
 ) -> None:
     """Export audit records.
 
-    JSON Lines exports are signed. If filtered only by time, they also prove that no record is missing.
+    JSON Lines exports are signed. If filtered only by time, they also prove that no record is missing. Exits 5
+    after writing the file if it lacks a part of the period, or other regions.
     """
     path = Path(file)
     form = form or next((candidate for candidate in Format if path.suffix.lower() == f".{candidate}"), Format.JSONL)
@@ -62,7 +63,7 @@ def export(
     gaps: list[DwError] = []
     with admin(context) as client:
         progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records
-        pieces = stream_audit_export(client, conditions, form, progress, gaps)
+        pieces = stream_audit_export(client, conditions, form, progress, gaps, this_region=this_region)
         if file == "-":
             print_bytes(piece.data for piece in pieces)
         else:
@@ -97,26 +98,28 @@ def prove(
 
 
 def stream_audit_export(
-    client: Client, wanted: dict[str, Any], form: Format, sink: Output, gaps: list[DwError]
+    client: Client, wanted: dict[str, Any], form: Format, sink: Output, gaps: list[DwError], *, this_region: bool
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
     """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed.
 
-    If newer records may exist, it appends an error to `gaps`. The caller raises that after using the chunks.
+    If the export lacks something, it appends an error to `gaps`. The caller raises that after using the chunks.
     """
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
-    stale, omitted = False, list[str]()
+    stale, omitted, lacking = False, list[str](), list[str]()
     with sink.progress(unit="records") as progress:
         task = progress.add_task("reading the audit log", total=None)
         for piece in client.stream(client.audit.ExportAudit, request, seconds=EXPORT_SECONDS):
             if piece.total:
                 progress.update(task, completed=piece.done, total=piece.total)
             stale |= piece.stale
-            omitted = omitted or list(piece.omitted_regions)
+            omitted, lacking = omitted or list(piece.omitted_regions), lacking or list(piece.gaps)
             yield piece
     if stale:
         gaps.append(incomplete_error(STALE))
-    if omitted:
-        print_stderr(describe_omitted_regions(omitted, "export FILE") + "\n")
+    if lacking:
+        gaps.append(incomplete_error("; ".join(lacking), "choose a period that the log covers, or see `dwctl status`"))
+    if omitted and not this_region:
+        gaps.append(build_regions_error(omitted))
 
 
 def _finish_export(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:

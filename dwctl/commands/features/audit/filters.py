@@ -16,6 +16,10 @@ SequenceArgument = Annotated[int, typer.Argument(min=1, max=SEQUENCE_MAX, help="
 Since = Annotated[str, typer.Option(help="Start time: 2h or 7d (ago), 2026-03-01, or 2026-03-01T22:00Z.")]
 Until = Annotated[str, typer.Option(help="End time (exclusive), in the same format as --since.")]
 
+ThisRegionFlag = Annotated[
+    bool, typer.Option("--this-region", help="In a federation, ask only for the requests that this region served.")
+]
+
 
 @frozen
 class Filter:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -14,7 +14,7 @@ from dwctl.gaps import incomplete_error
 from dwctl.output import Output, print_stderr
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import DwError, NotFound, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import format_instant
@@ -41,6 +41,7 @@ def query(
     before: Annotated[
         int | None, typer.Option(min=2, max=filters.SEQUENCE_MAX, help="Only records before this sequence number.")
     ] = None,
+    this_region: filters.ThisRegionFlag = False,
 ) -> None:
     """Search the audit log, oldest record first. Archived records are included."""
     conditions = only.to_filter_fields()
@@ -50,10 +51,7 @@ def query(
         sink.note(NO_CALLER)
     if page.cursor:
         sink.note(f"earlier records may also match; add --before {page.cursor + 1}")
-    if page.omitted_regions:
-        sink.note(describe_omitted_regions(page.omitted_regions))
-    if page.stale:
-        raise incomplete_error(STALE)
+    _require_whole(page, this_region=this_region)
 
 
 def show(sink: Output, record: filters.SequenceArgument, context: ContextOption = None) -> None:
@@ -76,6 +74,7 @@ def tail(
         int, typer.Option("--limit", "-n", min=0, max=LIMIT_MAX, help="Number of recent records to show.")
     ] = 10,
     only: filters.TailFilter = filters.Filter(),
+    this_region: filters.ThisRegionFlag = False,
     context: ContextOption = None,
 ) -> None:
     """Print the latest audit records, and optionally follow new ones."""
@@ -83,14 +82,26 @@ def tail(
     with admin(context) as client:
         page = _fetch_latest(client, conditions, limit, 0)
     _print_each(page.records, sink)
-    if page.omitted_regions:  # its JSON has no field for them
+    if not follow:
+        _require_whole(page, this_region=this_region)
+        return
+    if page.omitted_regions and not this_region:  # its JSON has no field for them
         print_stderr(describe_omitted_regions(page.omitted_regions, "tail") + "\n")
-    if page.stale and not follow:
-        raise incomplete_error(STALE)
     if page.stale:
         sink.note(STALE)
-    if follow:
-        _follow(context, conditions, max([page.newest, *(record.sequence for record in page.records)]) + 1, sink)
+    _follow(context, conditions, max([page.newest, *(record.sequence for record in page.records)]) + 1, sink)
+
+
+def build_regions_error(omitted: Sequence[str]) -> Unavailable:
+    hint = "run the command with --this-region in each region, choosing it with --context"
+    return incomplete_error(f"it covers only this region, not requests to {', '.join(omitted)}", hint)
+
+
+def _require_whole(page: audit_pb2.AuditPage, *, this_region: bool) -> None:
+    if page.stale:
+        raise incomplete_error(STALE)
+    if page.omitted_regions and not this_region:
+        raise build_regions_error(page.omitted_regions)
 
 
 def _fetch_latest(client: Client, conditions: dict[str, Any], limit: int, cursor: int) -> audit_pb2.AuditPage:

@@ -102,7 +102,7 @@ def _verify_cluster(
         anchors += _parse_anchors(held.roots)
         unread += [f"{held.anchor}: {held.error}"] if held.error else []
     gaps: list[DwError] = []
-    with closing(stream_audit_export(client, period, Format.JSONL, sink, gaps)) as pieces:
+    with closing(stream_audit_export(client, period, Format.JSONL, sink, gaps, this_region=True)) as pieces:
         chunks = (piece.data for piece in pieces)
         summary = _verify_chunks(chunks, key or bytes.fromhex(status.public_key), anchors, partial=any(period.values()))
     if unread:

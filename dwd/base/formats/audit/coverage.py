@@ -16,7 +16,7 @@ def describe_omitted_regions(names: Sequence[str], verb: str = "query") -> str:
     """Returns the notice for these regions, or "" if there are none. `verb` is the `dwctl audit` command to name."""
     return (
         f"this audit log covers only this region, not requests to {', '.join(names)}; "
-        f"also run `dwctl audit {verb} --context CONTEXT` with the context of each other region"
+        f"also run `dwctl audit {verb} --this-region --context CONTEXT` with the context of each other region"
         if names
         else ""
     )

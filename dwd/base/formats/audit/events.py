@@ -21,6 +21,7 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import fast_dataclass
 
+RESTART_ACTION = "audit:TrailRestarted"
 CRASH_ACTION = "audit:ActsMayBeLost"
 VERSION = 1
 TEXT_BYTES_MAX = 24_576

@@ -41,6 +41,8 @@ class NodeFacts:
     can_lead: bool = True
     is_full: bool = False
     """Whether the disk with the node's metadata is full."""
+    audit_behind_seconds: float = 0.0
+    """The age of the oldest event that the node has yet to write to the audit log."""
 
 
 @frozen

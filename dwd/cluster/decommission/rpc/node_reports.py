@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from dwd.base.disk_sets import DiskSet
@@ -101,6 +102,7 @@ def _decode_node(reply: pb.NodeStatusReply) -> NodeFacts:
         whole_key_devices=frozenset(DeviceId(parse_hex_id(device)) for device in storage.whole_keys),
         can_lead=not reply.node.clock_off,
         is_full=bool(reply.node.full),
+        audit_behind_seconds=reply.node.audit_behind_seconds or (math.inf if reply.node.audit_waiting else 0.0),
     )
 
 

@@ -7,7 +7,7 @@ import asyncio
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import DwError, SafetyRefused, Unavailable
-from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.formats.audit.events import RESTART_ACTION, AuditEvent, Kind, Outcome
 from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id
 from dwd.base.units import join_first_few
 from dwd.features.audit.recording.bootstrap import Restart
@@ -19,7 +19,6 @@ from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.quorum_loss.plan import decode_report
 from dwd.runtime.concurrency import map_concurrent
 
-ACTION = "audit:TrailRestarted"
 FOUNDING_SECONDS = 20.0
 POLL_SECONDS = 0.1
 
@@ -39,7 +38,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
             at_ms=context.clock.unix_ms(),
             kind=Kind.ADMIN,
             outcome=Outcome.OK,
-            action=ACTION,
+            action=RESTART_ACTION,
             user=by,
             bucket=sealed.bucket,
             purpose=reason,

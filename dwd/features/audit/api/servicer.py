@@ -32,11 +32,12 @@ from dwd.features.audit.retention.anchors.ports import AnchorKind, AnchorRow
 from dwd.features.audit.retention.anchors.reservations import reserve_anchor
 from dwd.features.audit.retention.anchors.wiring import anchors_of
 from dwd.features.audit.retention.archive import ArchiveState
-from dwd.features.audit.retention.exports import Form, export
+from dwd.features.audit.retention.exports import Form, describe_missing_start, export
 from dwd.features.audit.retention.full_log import PAGE_RECORDS, FullLog
 from dwd.features.audit.retention.proofs import build_inclusion_proof
 from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.features.audit.retention.wiring import retention_context
+from dwd.features.audit.spools import describe_spooled_events
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.iam.entities import is_ldap_user
 from dwd.net.middleware.current import record_audit_change
@@ -113,6 +114,8 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
         query = await self._resolve(parse_audit_filter(request.filter))
+        gaps = await describe_spooled_events(self._context.survival.assessor.survey, query.until_ms)
+        gaps += await describe_missing_start(self._history, query)
         async with aclosing(export(self._history, query, form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
@@ -125,6 +128,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
                     done=piece.done,
                     total=piece.total,
                     stale=piece.stale,
+                    gaps=gaps,
                     omitted_regions=self._list_omitted_regions(),
                 )
 

@@ -12,6 +12,7 @@ from hashlib import sha256
 from dwd.base.errors import DwError
 from dwd.base.formats.audit import lines
 from dwd.base.formats.audit.cef import cef_line
+from dwd.base.formats.audit.events import RESTART_ACTION
 from dwd.base.formats.audit.records import Record
 from dwd.base.formats.audit.roots import Root
 from dwd.base.formats.audit.verifier import CLOSING_PREFIX
@@ -70,6 +71,22 @@ async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> Asy
     async with aclosing(pages), aclosing(pieces):
         async for piece in pieces:
             yield replace(piece, stale=stale)
+
+
+async def describe_missing_start(history: FullLog, query: Query) -> list[str]:
+    """Returns a sentence if the query's period reaches back to records that the log no longer has."""
+    if not (bound_ms := query.since_ms or query.until_ms):
+        return []
+    first, (head, _) = await history.first(), await history.head()
+    if first > head.last:
+        return []
+    async with aclosing(history.iter_pages(first, first)) as pages:
+        (oldest,) = await anext(pages)
+    start_ms = oldest.act.at_ms
+    if bound_ms >= start_ms or (first == 1 and oldest.act.action != RESTART_ACTION):
+        return []
+    fate = "have expired" if first > 1 else "belong to a previous log, of which only archived segments remain"
+    return [f"the records before {format_instant(start_ms)} {fate}"]
 
 
 async def export_signed(

@@ -43,6 +43,8 @@ from dwd.net.http.http import acknowledged_bytes
 from dwd.net.http.tls import load_chain_and_key, new_client_context
 
 SEND_SECONDS = 15.0
+ACK_PAUSES_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.5, *[3.0] * 19)
+"""The pauses before each question whether Splunk has indexed a batch. After this minute, the batch is sent again."""
 ANSWER_BYTES_MAX = 256 * KIB
 READ_BYTES = 16_384
 PROBE_SECONDS = DIAL_SECONDS + 1
@@ -62,7 +64,7 @@ async def deliver(
     sink: Sink, secret: str, records: Sequence[Record], cluster: str, *, seconds: float = SEND_SECONDS
 ) -> Receipt:
     """Sends the records, labeled with the cluster's name. Failures are returned in the receipt, not raised."""
-    reach = egress_policy_of(sink)
+    reach, is_volatile = egress_policy_of(sink), sink.kind is not SinkKind.ELASTIC
     try:
         if sink.kind not in OVER_SYSLOG:
             return await _post(sink, secret, records, cluster, reach, seconds)
@@ -74,9 +76,9 @@ async def deliver(
     except PermissionDenied as error:
         return Receipt(taken=0, failure=f"{error.message}; pass --allow-network to allow it")
     except DwError as error:
-        return Receipt(taken=0, failure=error.message)
+        return Receipt(taken=0, failure=error.message, may_have_crashed=is_volatile)
     except (OSError, ValueError) as error:
-        return Receipt(taken=0, failure=describe_http_failure(error, seconds))
+        return Receipt(taken=0, failure=describe_http_failure(error, seconds), may_have_crashed=is_volatile)
     return Receipt(taken=len(records))
 
 
@@ -84,19 +86,24 @@ async def _post(
     sink: Sink, secret: str, records: Sequence[Record], cluster: str, reach: EgressPolicy, seconds: float
 ) -> Receipt:
     vendor = splunk if sink.kind is SinkKind.SPLUNK else elastic
-    answer = bytearray()
-    async with posted(
-        sink.endpoint + vendor.path(sink),
-        vendor.body(sink, records, cluster),
-        headers={"User-Agent": f"dwd/{VERSION}", **vendor.headers(sink, secret)},
-        reach=reach,
-        authority=sink.authority,
-        seconds=seconds,
-    ) as reply:
-        while (room := ANSWER_BYTES_MAX - len(answer)) and (piece := await reply.content.read(room)):
-            answer += piece
-    receipt: Receipt = vendor.receipt(reply.status, bytes(answer), len(records))
-    return receipt
+    headers = {"User-Agent": f"dwd/{VERSION}", **vendor.headers(sink, secret)}
+
+    async def exchange(path: str, body: bytes) -> tuple[int, bytes]:
+        url, answer = sink.endpoint + path, bytearray()
+        async with posted(url, body, headers=headers, reach=reach, authority=sink.authority, seconds=seconds) as reply:
+            while (room := ANSWER_BYTES_MAX - len(answer)) and (piece := await reply.content.read(room)):
+                answer += piece
+        return reply.status, bytes(answer)
+
+    status, answer = await exchange(vendor.path(sink), vendor.body(sink, records, cluster))
+    receipt: Receipt = vendor.receipt(status, answer, len(records))
+    if receipt.failure or sink.kind is not SinkKind.SPLUNK or (ack_id := splunk.find_ack_id(answer)) is None:
+        return receipt
+    for pause_seconds in ACK_PAUSES_SECONDS:
+        await asyncio.sleep(pause_seconds)
+        if splunk.is_indexed((await exchange(splunk.ACK_PATH, splunk.encode_ack_query(ack_id)))[1], ack_id):
+            return receipt
+    return Receipt(taken=0, failure="the collector did not confirm that it has indexed the events")
 
 
 def client_context(authority: bytes, identity: str) -> ssl.SSLContext:

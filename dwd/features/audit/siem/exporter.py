@@ -5,6 +5,7 @@ next record to send.
 
 Invariants:
 * a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order;
+* a receiver that may have crashed gets its last records once more, since it may not have stored them;
 * no sink waits for another sink, and the audit log waits for no sink;
 * every skip or rewind of a cursor is itself recorded in the audit log.
 """
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -49,6 +51,8 @@ The audit group's next leader may resend the records that were sent after the la
 """
 BACK_OFF_SECONDS_MAX = 60.0
 PAUSED_MS = 60_000
+UNSTORED_SECONDS = 30.0
+"""How long a receiver is assumed to keep an accepted record only in memory, at least."""
 
 Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
 
@@ -66,6 +70,10 @@ class _Route(Destination):
     """The records read last. An archived segment is read once, and sent in many batches."""
     waiting_since_ms: int = 0
     saved: float = -math.inf
+    recent: deque[tuple[float, Cursor]] = field(default_factory=lambda: deque(maxlen=2))
+    """Where the sink's last two periods of UNSTORED_SECONDS began, and when."""
+    resent_until: int = 0
+    """The records before this one have been sent a second time. A sink that often fails must still make progress."""
 
 
 class SiemExporter:
@@ -138,8 +146,14 @@ class SiemExporter:
         SIEM_EVENTS.add(receipt.taken, sink=sink.name, form=form)
         if not receipt.failure:
             last, route.pause_seconds = records[-1], 0.0
+            if wanted:
+                self._note_accepted(route)
             route.cursor = Cursor(next=last.sequence + 1, previous=last.hash, taken_ms=stamp_ms(last.stamp))
             route.batch = min(BATCH_RECORDS, 2 * route.batch)
+            return True
+        if receipt.may_have_crashed and route.recent:
+            self._rewind(route)
+            self._record_failure(route, receipt.failure)
             return True
         first_unsent = wanted[receipt.taken]
         route.cursor = replace(
@@ -153,6 +167,19 @@ class SiemExporter:
         else:
             self._record_failure(route, receipt.failure)
         return True
+
+    def _note_accepted(self, route: _Route) -> None:
+        """Remembers the cursor of the batch that was just accepted, if it begins a period."""
+        now = self._clock.monotonic()
+        if route.cursor.next < route.resent_until or (route.recent and now - route.recent[-1][0] < UNSTORED_SECONDS):
+            return
+        route.recent.append((now, route.cursor.without_failure()))
+
+    def _rewind(self, route: _Route) -> None:
+        (_, cursor), failed = route.recent[0], route.cursor
+        route.cursor = replace(cursor, failure=failed.failure, failing_since_ms=failed.failing_since_ms)
+        route.resent_until, route.read = failed.next, ()
+        route.recent.clear()
 
     async def _read_next_batch(self, route: _Route) -> Sequence[Record]:
         route.read = [record for record in route.read if record.sequence >= route.cursor.next]

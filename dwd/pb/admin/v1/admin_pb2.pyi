@@ -578,6 +578,7 @@ class NodeInfo(_message.Message):
     FAILED_OVER_FIELD_NUMBER: _builtins.int
     AUDIT_WAITING_FIELD_NUMBER: _builtins.int
     AUDIT_LOST_FIELD_NUMBER: _builtins.int
+    AUDIT_BEHIND_SECONDS_FIELD_NUMBER: _builtins.int
     LARGEST_CHILD_BYTES_FIELD_NUMBER: _builtins.int
     CHILD_FAILURE_FIELD_NUMBER: _builtins.int
     CHILD_FAILURE_AGE_SECONDS_FIELD_NUMBER: _builtins.int
@@ -625,6 +626,8 @@ class NodeInfo(_message.Message):
     """The number of audit events in the node's spool. Present only if the node cannot write to the audit log."""
     audit_lost: _builtins.int
     """The number of audit events that the node failed to write to the audit log since its daemon started."""
+    audit_behind_seconds: _builtins.float
+    """The age of the oldest event that the node has yet to write to the audit log, or 0 if there is none."""
     largest_child_bytes: _builtins.int
     """The resident memory of the largest gateway worker or device process, in bytes. Absent if there is none."""
     child_failure: _builtins.str
@@ -677,6 +680,7 @@ class NodeInfo(_message.Message):
         failed_over: _builtins.bool = ...,
         audit_waiting: _builtins.int | None = ...,
         audit_lost: _builtins.int = ...,
+        audit_behind_seconds: _builtins.float = ...,
         largest_child_bytes: _builtins.int | None = ...,
         child_failure: _builtins.str | None = ...,
         child_failure_age_seconds: _builtins.float | None = ...,
@@ -687,7 +691,7 @@ class NodeInfo(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "largest_child_bytes", b"largest_child_bytes", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "arbiter", b"arbiter", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "arbiter", b"arbiter", "audit_behind_seconds", b"audit_behind_seconds", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__audit_waiting: _TypeAlias = _typing.Literal["audit_waiting"]  # noqa: Y015
     _WhichOneofArgType__audit_waiting: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting"]  # noqa: Y015

@@ -288,6 +288,7 @@ class AuditPiece(_message.Message):
     TOTAL_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     OMITTED_REGIONS_FIELD_NUMBER: _builtins.int
+    GAPS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     records: _builtins.int
     """The number of records that end in this chunk."""
@@ -300,6 +301,10 @@ class AuditPiece(_message.Message):
     def omitted_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The other regions, whose requests are not in this log."""
 
+    @_builtins.property
+    def gaps(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What else the export is known to lack of the requested period."""
+
     def __init__(
         self,
         *,
@@ -309,10 +314,11 @@ class AuditPiece(_message.Message):
         total: _builtins.int = ...,
         stale: _builtins.bool = ...,
         omitted_regions: _abc.Iterable[_builtins.str] | None = ...,
+        gaps: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "omitted_regions", b"omitted_regions", "records", b"records", "stale", b"stale", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "gaps", b"gaps", "omitted_regions", b"omitted_regions", "records", b"records", "stale", b"stale", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

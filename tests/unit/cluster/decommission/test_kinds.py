@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused
+from dwd.base.formats.audit.events import CRASH_ACTION
 from dwd.base.ids import AUDIT_GROUP, GroupId, NodeId
+from dwd.cluster.decommission.core.node_reports import NodeFacts
+from dwd.features.audit.spools import describe_spooled_events, wait_for_spool
 from dwd.meta.core.control.commands import AskJob, SetNodeLiveness, SetNodeStanding, SetSetting
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeStanding
@@ -16,6 +22,7 @@ from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
 from dwd.meta.jobs.kinds import JobKind
 from dwd.raft.core.types import MemberRole
 from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.cluster.decommission.world import World, WorldSurvey, kinds, row_of, world_of
 
@@ -40,8 +47,6 @@ async def start(cluster: JobCluster, name: str, *, force: bool = False, **argume
 
 
 async def until_blocked(cluster: JobCluster, job: Any, words: str) -> JobRow:
-    import asyncio  # noqa: PLC0415 - of the virtual loop
-
     async with asyncio.timeout(600):
         while words not in cluster.job(job).blocker:  # noqa: ASYNC110 - virtual time
             await asyncio.sleep(1)
@@ -279,5 +284,57 @@ def test_removal_warns_of_supervisors_that_cannot_learn_of_it() -> None:
         for name in ("n4", "n5"):
             plan = await kind_of(cluster, "node.remove").plan({"node": name}, force=True)
             assert any("the supervisor on n5" in warning for warning in plan.warnings) is (name == "n4")
+
+    on_cluster(body)
+
+
+@pytest.fixture
+def spool(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
+    """The spool of n5, whose oldest event is a minute old at the monotonic time 0, and the audit log."""
+    spool = SimpleNamespace(is_empty=False, trail=MemoryAuditLog())
+
+    async def report(survey: WorldSurvey) -> SimpleNamespace:
+        seconds = 0.0 if spool.is_empty else 60 + survey.clock.monotonic()
+        return SimpleNamespace(nodes={NodeId(5): NodeFacts(audit_behind_seconds=seconds)})
+
+    monkeypatch.setattr(WorldSurvey, "reports", report, raising=False)
+    monkeypatch.setattr(WorldSurvey, "before_removal", property(lambda own: partial(wait_for_spool, own, spool.trail)))
+    return spool
+
+
+def test_drained_node_is_removed_only_once_its_spool_is_empty(spool: SimpleNamespace) -> None:
+    async def body(cluster, _world) -> None:
+        await cluster.over(await start(cluster, "node.drain", node="n5", force=True))
+        job = await start(cluster, "node.remove", node="n5")
+        await until_blocked(cluster, job, "the spool of n5")
+        await asyncio.sleep(300)
+        assert row_of(cluster, NodeId(5)) is not None
+        spool.is_empty = True
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    on_cluster(body)
+    assert not spool.trail.records
+
+
+@pytest.mark.parametrize("is_down", [True, False])
+def test_possible_loss_is_recorded_when_the_node_is_down_or_removed_by_force(spool, is_down: bool) -> None:
+    async def body(cluster, _world) -> None:
+        if is_down:
+            cluster.judge(NodeId(5), Liveness.DOWN)
+        job = await start(cluster, "node.remove", node="n5", force=not is_down)
+        assert (await cluster.over(job)).state is JobState.DONE
+
+    on_cluster(body)
+    assert [(record.act.action, record.act.target) for record in spool.trail.records] == [(CRASH_ACTION, "n5")]
+
+
+def test_only_a_period_with_spooled_events_has_a_gap(spool: SimpleNamespace) -> None:
+    async def body(cluster, world) -> None:
+        survey = WorldSurvey(cluster.nodes[NodeId(1)], world)
+        oldest_ms = survey.clock.unix_ms() - int(1000 * (60 + survey.clock.monotonic()))
+        for until_ms, count in ((0, 1), (oldest_ms + 1000, 1), (oldest_ms - 1000, 0)):
+            assert len(await describe_spooled_events(survey, until_ms)) == count
+        spool.is_empty = True
+        assert not await describe_spooled_events(survey, 0)
 
     on_cluster(body)

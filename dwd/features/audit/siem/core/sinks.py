@@ -86,6 +86,8 @@ class Receipt:
     failure: str = ""
     blames_event: bool = False
     """Whether the sink works, but rejects an event's content or size."""
+    may_have_crashed: bool = field(default=False, compare=False)
+    """Whether the receiver is gone, and may have lost events that it accepted but had not stored yet."""
 
 
 def parse_kind(text: str) -> SinkKind:

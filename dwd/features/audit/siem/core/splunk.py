@@ -1,12 +1,14 @@
 """Formats requests for Splunk's HTTP Event Collector and parses its responses.
 
-Source: Splunk Enterprise, "Format events for HTTP Event Collector" and its table of error codes.
-Hazard: a success says that the collector has the events, not that they are indexed.
+Source: Splunk Enterprise, "Format events for HTTP Event Collector" and its table of error codes, and "About HTTP Event
+Collector Indexer Acknowledgment".
+Hazard: unless the token has indexer acknowledgment, a success says only that the collector has the events in memory.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from uuid import NAMESPACE_URL, uuid5
 
 from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core.events import ecs_event, json_line, json_object
@@ -15,21 +17,42 @@ from dwd.features.audit.siem.core.sinks import Receipt, Sink
 _ACCEPTED_CODES = (0, 24, 25)
 """The response codes that mean success. 24 and 25 warn of a nearly full queue, but the events are accepted."""
 _BAD_EVENT_CODES = (6, 12, 13, 15)
+_GATEWAY_ERRORS = (502, 503, 504)
 _MEANINGS = {
     1: "the token is disabled",
     4: "the token is invalid",
     7: "the index is invalid",
     9: "the server is busy",
-    10: "the token requires indexer acknowledgment; use a token without it",
 }
+ACK_PATH = "/services/collector/ack"
 
 
 def path(_: Sink) -> str:
     return "/services/collector/event"
 
 
-def headers(_: Sink, secret: str) -> dict[str, str]:
-    return {"Authorization": f"Splunk {secret}", "Content-Type": "application/json"}
+def headers(sink: Sink, secret: str) -> dict[str, str]:
+    channel = uuid5(NAMESPACE_URL, f"dwd:{sink.name}:{sink.changed_unix_ms}")
+    return {
+        "Authorization": f"Splunk {secret}",
+        "Content-Type": "application/json",
+        "X-Splunk-Request-Channel": str(channel),
+    }
+
+
+def find_ack_id(answer: bytes) -> int | None:
+    """Returns the number under which the collector will confirm that it has indexed a batch, if it does so."""
+    response = json_object(answer)
+    return next((number for name in ("ackId", "ackID") if type(number := response.get(name)) is int), None)
+
+
+def encode_ack_query(ack_id: int) -> bytes:
+    return json_line({"acks": [ack_id]})
+
+
+def is_indexed(answer: bytes, ack_id: int) -> bool:
+    acks = json_object(answer).get("acks")
+    return isinstance(acks, dict) and acks.get(str(ack_id)) is True
 
 
 def body(sink: Sink, records: Sequence[Record], cluster: str) -> bytes:
@@ -48,7 +71,7 @@ def receipt(status: int, answer: bytes, count: int) -> Receipt:
     code, number = response.get("code"), response.get("invalid-event-number")
     if type(code) is not int:
         failure = f"the server returned {status}, but not a valid collector response"
-        return Receipt(taken=0, failure=failure, blames_event=status == 413)
+        return Receipt(taken=0, failure=failure, blames_event=status == 413, may_have_crashed=status in _GATEWAY_ERRORS)
     if status == 200 and code in _ACCEPTED_CODES:
         return Receipt(taken=count)
     # Collectors count the event at which they stopped from 0 or from 1. To send one twice is the lesser harm.

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.base.formats.audit.events import Outcome
+from dwd.base.formats.audit.events import RESTART_ACTION, Outcome
 from dwd.base.formats.audit.verifier import Broken, verify
 from dwd.features.audit.recording.core.queries import Query
-from dwd.features.audit.retention.exports import Form, export
+from dwd.features.audit.retention.exports import Form, describe_missing_start, export
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.compliance.reports.builder import reports
 from tests.support.fakes.audit_retention_node import act, exported, hot_history
@@ -114,3 +114,19 @@ async def test_export_without_a_quorum_says_so_and_is_no_evidence(trail: MemoryA
     period: Any = SimpleNamespace(from_unix_ms=1, to_unix_ms=99)
     with pytest.raises(Unavailable, match="no quorum"):
         await anext(reports._stream_audit_export(context, period))
+
+
+@pytest.mark.parametrize(("since", "until", "is_cut"), [(19, 0, True), (0, 19, True), (20, 0, False), (0, 0, False)])
+@pytest.mark.parametrize("cause", ["expired", "previous log", ""])
+async def test_period_that_begins_before_a_shortened_log_is_a_gap(monkeypatch, cause, since, until, is_cut) -> None:
+    async def skip_first() -> int:
+        return 2
+
+    trail = MemoryAuditLog()
+    history = hot_history(trail)
+    if cause == "expired":
+        trail.note(act(10))
+        monkeypatch.setattr(history, "first", skip_first)
+    trail.note(act(20, action=RESTART_ACTION) if cause == "previous log" else act(20))
+    gaps = await describe_missing_start(history, Query(since_ms=since, until_ms=until))
+    assert [cause in gap for gap in gaps] == ([True] if cause and is_cut else [])

@@ -156,3 +156,12 @@ def test_syslog_message_fits_when_every_text_is_huge(kind: SinkKind, size: int) 
     message = syslog.encode_frames(sink_at(kind, "", message_bytes_max=size), trail.records, "prod").partition(b" ")[2]
     assert size / 2 < len(message) <= size
     assert trail.records[0].hash.hex().encode() in message
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_splunk_with_acknowledgment_has_only_what_it_has_indexed(monkeypatch, is_lost: bool) -> None:
+    monkeypatch.setattr("dwd.features.audit.siem.delivery.ACK_PAUSES_SECONDS", (0, 0))
+    with Splunk() as vendor:
+        vendor.unindexed, vendor.poison = [], "{" if is_lost else "\0"
+        receipt = await deliver(sink_at(SinkKind.SPLUNK, vendor.endpoint), vendor.key, records(), "prod")
+    assert (receipt.taken, len(vendor.taken), bool(receipt.failure)) == ((0, 0, True) if is_lost else (2, 2, False))

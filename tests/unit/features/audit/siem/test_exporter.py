@@ -31,6 +31,7 @@ from tests.support.fakes.meta_nodes import CLOCK
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.proofs import proves
 from tests.support.fakes.sinks import Elastic, Splunk
+from tests.support.fakes.vendors import Fault
 from tests.support.fakes.waiting import until
 from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
@@ -231,3 +232,21 @@ async def test_workers_are_loaded_once_there_is_a_sink_or_an_anchor(rig: Rig) ->
     assert unused() == {"audit.anchor"}
     await rig.kept.anchors._records.put("eu", AnchorRow(kind=AnchorKind.REGION, place="eu"))
     assert not unused()
+
+
+async def test_receiver_that_crashes_gets_its_last_records_again_but_only_once(rig: Rig) -> None:
+    with Splunk() as splunk:
+        await rig.add(splunk)
+        for _ in range(3):
+            rig.note(1)
+            await rig.turn()
+        splunk.taken.pop()  # it was only in memory
+        rig.note(1)
+        splunk.fail(Fault.GARBAGE)
+        assert (await rig.turn()).next == 2
+        assert await rig.turn() == Cursor(next=5)
+        rig.note(1)
+        splunk.fail(Fault.GARBAGE)
+        assert (await rig.turn()).next == 5
+        await rig.turn()
+    assert numbers(splunk) == [1, 2, 2, 3, 4, 5]
