@@ -5,12 +5,13 @@ from __future__ import annotations
 import shutil
 import signal
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from dwd.node.metadata_copy.manifest import Manifest, read_manifest
+from dwd.node.metadata_copy.manifest import Manifest, read_manifest, write_manifest
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.support.daemons.clients import client_at, content
@@ -124,6 +125,8 @@ def test_restored_region_fetches_what_its_copy_lacked(tmp_path: Path, monkeypatc
         world.s3["eu"].put_object(Bucket=bucket, Key="uncopied", Body=b"before")
         world.arrives("us", bucket, "uncopied", b"before")
         eu.act("kill", "n1")
+        manifest = read_manifest(OsFiles(), eu.device("n1"))
+        write_manifest(OsFiles(), eu.device("n1"), replace(manifest, journal=None))  # as if the copy was late
         lost = eu.data("n1").rename(tmp_path / "lost")
         eu.data("n1").mkdir()
         (lost / "devices").rename(eu.data("n1") / "devices")

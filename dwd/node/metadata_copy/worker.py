@@ -282,6 +282,7 @@ class MetadataCopy:
         self._keepers = keepers = self._choose_copy_targets(cut, self._count_wanted_copies(topology))
         has_copy = any(target.has_copy for target in keepers)
         for target in self._targets:
+            target.is_late |= target.is_hung  # callers may give up before HOLD_SECONDS
             if target.scope is Scope.IDENTITY:
                 target.start_catch_up(replace(cut, groups={}), {})
             elif target in keepers:
