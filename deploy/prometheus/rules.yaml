@@ -657,7 +657,7 @@ groups:
       severity: critical
     annotations:
       summary: Destruction of objects detected by {{ $labels.detector }}
-      description: A client with a valid key is deleting many objects after a privilege change, or is encrypting objects. Without versioning or a backup, the objects are lost. The attack continues unless the key was locked out.
+      description: A client with a valid key is deleting many objects after a privilege change, or is encrypting objects. The objects can be restored only while the trash, old versions or a backup have them. The attack continues unless the key was locked out.
       command: dwctl security events --detector {{ $labels.detector }}
       runbook: docs/how-to/attacks.md#respond-to-an-attack
   - alert: SqlInjectionSeen
@@ -1201,12 +1201,12 @@ groups:
       command: dwctl undo {{ $labels.bucket }} --since {{ $labels.since }}
       runbook: docs/how-to/undo.md
   - alert: TrashShrinking
-    expr: max by (cluster, node) (dwd_trash_reach_lost) > 0.5
+    expr: max by (cluster, bucket) (dwd_trash_reach_lost) > 0.5
     keep_firing_for: 10m
     labels:
       severity: warning
     annotations:
-      summary: The trash is dropping recent deletions to free space on {{ $labels.node }}
-      description: A disk is short of space, and the trash reaches back far less than it did in the last two days. Writes continue, but older deletions can no longer be undone from the trash.
-      command: dwctl cluster status
+      summary: The trash of bucket {{ $labels.bucket }} is dropping recent deletions to free space
+      description: A disk is short of space, and the bucket's trash reaches back far less than in the last two days. Writes continue, but older deletions can no longer be undone from the trash.
+      command: dwctl trash list
       runbook: docs/how-to/disks.md#space-and-the-trash

@@ -24,6 +24,7 @@ SHARED_AUDIT_LEVELS = _gate(23, "The audit level of a bucket replicates between 
 LOSS_TRACKERS = _gate(23, "Deletions stay tracked after a restore that ended with a loss.")
 OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the creator's policies.")
 KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps its copies.")
+TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all of its blocks.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

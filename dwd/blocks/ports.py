@@ -7,13 +7,16 @@ from typing import Protocol
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.policy import Policy
+from dwd.blocks.devices.fragments import Purpose
 from dwd.runtime.files import Buffer
 
 
 class BlockStore(Protocol):
     """Stores blocks of up to PACKED_BLOCK_BYTES_MAX bytes across the region's devices."""
 
-    async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
+    async def write(
+        self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float, purpose: Purpose = Purpose.CLIENT
+    ) -> StoredBlock:
         """Writes a block and returns its metadata row once every fragment is fsynced.
 
         `deadline` is in monotonic seconds. The write may have to fall back to another redundancy profile than

@@ -123,19 +123,21 @@ class ErasureBlockStore:
             clock=clock,
         )
 
-    async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
+    async def write(
+        self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float, purpose: Purpose = Purpose.CLIENT
+    ) -> StoredBlock:
         """Writes a block durably (see `BlockStore.write`). Also raises InvalidArgument for a bad profile or size."""
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, len(data))
         options = {"fall_back": policy.allow_fallback, "is_fixed": one_node_writes.has_fixed_profile(policy)}
-        write = partial(self._write, data, wanted, layout, owner, deadline, policy.goal, **options)
+        write = partial(self._write, data, wanted, layout, owner, deadline, policy.goal, purpose, **options)
         try:
             with tracing.span("blocks.write", scheme=wanted.scheme, bytes=len(data)):
                 try:
                     stored = await write()
                 except NoSpace as refusal:
-                    if self._options.space_waiter is None:
+                    if self._options.space_waiter is None or purpose is not Purpose.CLIENT:
                         raise
                     stored = await self._options.space_waiter.retry(write, refusal, deadline)
         except DwError as error:
@@ -168,6 +170,7 @@ class ErasureBlockStore:
         owner: Owner,
         deadline: float,
         goal: Goal,
+        purpose: Purpose = Purpose.CLIENT,
         *,
         fall_back: bool = False,
         exactly: bool = False,
@@ -185,8 +188,9 @@ class ErasureBlockStore:
         last_attempts = () if is_fixed else self._plan_one_node_attempts(wanted, owner.bucket, refusers)
         for scheme, rules in chain(attempts, last_attempts):
             encoded = encode_block(self.new_block_id(), scheme, data, layout, owner)
+            terms = rules if purpose is rules.purpose else replace(rules, purpose=purpose)
             try:
-                stored = await self._writer.write(encoded, layout, deadline, rules)
+                stored = await self._writer.write(encoded, layout, deadline, terms)
             except NoPlacement as error:
                 refusers.update(error.refusers)
                 continue

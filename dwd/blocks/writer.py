@@ -30,7 +30,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.base.policy import Goal
 from dwd.blocks import latency
-from dwd.blocks.devices.fragments import Fragments, PutFragment
+from dwd.blocks.devices.fragments import Fragments, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
@@ -75,6 +75,7 @@ class WriteRules:
     short: bool = False
     goal: Goal = Goal.NONE
     one_node: bool = False
+    purpose: Purpose = Purpose.CLIENT
 
 
 @frozen
@@ -316,6 +317,7 @@ class _BlockWrite:
             layout_epoch=self.layout.epoch,
             head=encoded.heads[index],
             content=encoded.contents[index],
+            purpose=self.terms.purpose,
         )
         sent = _Sent(index, device, began, began + writer.latencies.write_slow_seconds(device))
         self._active.begin(sent, lambda: writer.fragments.put(fragment, deadline=deadline))

@@ -25,7 +25,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, Precondition
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.records import zero_padded_name
-from dwd.meta.trash.buckets import BUCKETS_MAX, Configuration, DeletedBucket, DeletedBuckets, Piece, list_records
+from dwd.meta.trash.buckets import Configuration, DeletedBucket, DeletedBuckets, Piece
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.view import ControlView
@@ -144,8 +144,7 @@ async def _keep_bucket(context: Context, row: BucketRow, _deadline: float) -> No
         seconds=period.value if period.level is Level.BUCKET else None,
     )
     store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
-    if len(others := list_records(meta.view)) >= BUCKETS_MAX:
-        await store.forget(min(reversed(others), key=lambda other: other.entries))
+    await store.make_room()
     await store.records.put(deleted.record_name, deleted, secret=key)
     pieces = {
         f"{deleted.record_name}/{zero_padded_name(start)}": Piece(data=encoded[start : start + PIECE_BYTES])

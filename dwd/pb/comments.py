@@ -571,6 +571,7 @@ COMMENTS = {
     'dwd.admin.v1.Device.missing': 'True if the device has failed because its directory is empty, absent or unmounted.',
     'dwd.admin.v1.Device.reserve_bytes': 'The part of the free space that is reserved and not available to clients, in bytes.',
     'dwd.admin.v1.Device.state': 'One of "active", "draining", "read_only", "failed", "lost", "retired", "rebuilding", "full", "hung" or "unreachable".',
+    'dwd.admin.v1.DeviceInfo.dead_bytes': 'Deleted data that compaction gives back. It is neither used nor free.',
     'dwd.admin.v1.DeviceInfo.disks': 'The physical disks or the pool under the device. Empty if unknown.',
     'dwd.admin.v1.DeviceInfo.file_system_id': 'Equal for devices of one node that share a file system. 0 if unknown.',
     'dwd.admin.v1.DeviceInfo.full_since_unix_ms': 'When the device became full. 0 if it is not full or the time is unknown.',

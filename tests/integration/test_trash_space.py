@@ -77,13 +77,13 @@ def stack() -> Iterator[ExitStack]:
 
 
 def test_store_that_is_filled_and_emptied_accepts_as_much_as_without_a_trash(tmp_path: Path, stack: ExitStack) -> None:
-    """The first fill meets no trash. Compaction may leave 5 % of a full device dead, with or without one."""
+    """The first fill meets no trash. Compaction may leave 2 % of a full device dead, with or without one."""
     store = Store(tmp_path, stack, "device")
     accepted = [store.fill("first", MIB, DISK_BYTES // MIB)]
     assert accepted[0] * MIB <= DISK_BYTES - store.status()["devices"][0]["reserve_bytes"] + MIB
     for cycle in range(by_form(short=2, long=10)):
         store.empty()
-        until("the space counts as free", lambda: store.status()["usable_capacity"]["free_bytes"] > 0.8 * DISK_BYTES)
+        until("the space counts as free", lambda: store.status()["usable_capacity"]["free_bytes"] > 0.75 * DISK_BYTES)
         kept = store.status()["trash"]["bytes"] // MIB
         assert kept > accepted[-1] / 2
         accepted.append(store.fill(str(cycle), MIB, DISK_BYTES // MIB))

@@ -98,6 +98,8 @@ class DeviceReport:
     """The estimated part of `used` that only the trash keeps."""
     dead: int = 0
     """The deleted data that awaits compaction. It is in neither `used` nor `free`."""
+    released: int = 0
+    """A counter of the bytes that were deleted."""
 
 
 @frozen

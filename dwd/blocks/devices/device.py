@@ -44,7 +44,7 @@ from dwd.blocks.devices.space import LOOK_SECONDS, Space
 from dwd.blocks.devices.volumes.compaction import count_dead_bytes
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
-from dwd.blocks.devices.volumes.sizes import get_compaction_threshold
+from dwd.blocks.devices.volumes.sizes import LIVE_SHARE_SHORT, get_compaction_threshold
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Files
@@ -93,7 +93,7 @@ class Device:
         self._lock: Lock | None = None
         self._volumes: Volumes | None = None
         self._held: tuple[int, int] = (0, 0)
-        self._dead_bytes = 0
+        self._dead_bytes = self._released_bytes = 0
         self._looked_at = float("-inf")
         self._unreadable: set[FragmentKey] = set()
         self.fence = Fence(files, path)
@@ -206,7 +206,14 @@ class Device:
         )
 
     async def delete(self, keys: Sequence[FragmentKey]) -> None:
-        await self._run_append(self._require_writable().delete(keys))
+        volumes = self._require_writable()
+
+        async def delete_and_count() -> None:
+            size = await volumes.run(lambda: sum(place.bytes for place in map(volumes.find_place, keys) if place))
+            await self._require_writable().delete(keys)
+            self._released_bytes += size
+
+        await self._run_append(delete_and_count())
 
     async def delete_copies(self, copies: Sequence[CopyKey]) -> None:
         await self._run_append(self._require_writable().delete_copies([(copy.key, copy.copy) for copy in copies]))
@@ -218,7 +225,7 @@ class Device:
         repair wrote, so it deletes nothing. The sweep for orphaned fragments removes them later.
         """
         if len(self._repaired) < REPAIRED_MAX:
-            await self.delete([key for key in keys if key not in self._repaired])
+            await self._run_append(self._require_writable().delete([key for key in keys if key not in self._repaired]))
 
     async def held(self, blocks: Sequence[BlockId], *, verify: bool) -> tuple[HeldFragment, ...]:
         """Lists this device's fragments of the given blocks. With `verify`, each fragment is read and checked."""
@@ -246,7 +253,8 @@ class Device:
             errors=self.errors,
             hung=hung,
             trash_bytes=min(live, self.space.trash),
-            dead_bytes=self._dead_bytes,
+            dead_bytes=max(0, self._dead_bytes - int((1 - LIVE_SHARE_SHORT) * live)),
+            released_bytes=self._released_bytes,
             full_seconds=self.space.full_seconds(self._clock.monotonic()),
         )
 

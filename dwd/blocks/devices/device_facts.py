@@ -48,7 +48,9 @@ class DeviceStats:
     trash_bytes: int = 0
     """The estimated part of `live_bytes` that only the trash keeps."""
     dead_bytes: int = 0
-    """The deleted data that awaits compaction."""
+    """The deleted data that compaction gives back, at the latest when the device is full."""
+    released_bytes: int = 0
+    """The size of the fragments that were deleted since the device's process started."""
 
 
 @frozen

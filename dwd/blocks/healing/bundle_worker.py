@@ -20,6 +20,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFound, OutcomeUnknown
 from dwd.base.ids import BlockId, GroupId, stamp_from_unix_ms
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
+from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.members import extract_member
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.goals import policy_of
@@ -147,8 +148,9 @@ class BundleWorker:
 class BundleRewriter:
     """Moves the live objects of a bundle into a new block."""
 
-    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock) -> None:
-        self._meta, self._store, self._clock = meta, store, clock
+    def __init__(self, *, meta: MetaClient, store: BlockStore, clock: Clock, purpose: Purpose = Purpose.CLIENT) -> None:
+        """With the `purpose` of a repair, it may use the space that is reserved for those."""
+        self._meta, self._store, self._clock, self._purpose = meta, store, clock, purpose
         self.unwritable: set[str] = set()
         """The buckets for which a rewrite found too few writable devices.
 
@@ -192,7 +194,7 @@ class BundleRewriter:
         policy = policy_of(bucket, self._meta.view.topology())
         try:
             new = await self._store.write(
-                live_data, policy=policy, owner=owner, deadline=min(until, self._new_deadline())
+                live_data, policy=policy, owner=owner, deadline=min(until, self._new_deadline()), purpose=self._purpose
             )
         except DwError:
             self.unwritable.add(bucket.name)

@@ -4,7 +4,6 @@ from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import MINUTE, build_gauge_signal, flag
-from dwd.runtime.observability.query import NODE
 
 EMPTIED = Rule(
     name="BucketEmptied",
@@ -28,7 +27,7 @@ EMPTIED = Rule(
 SHRINKING = Rule(
     name="TrashShrinking",
     condition=Threshold(
-        build_gauge_signal("dwd.trash.reach_lost", NODE, unit=Unit.SHARE),
+        build_gauge_signal("dwd.trash.reach_lost", "bucket", unit=Unit.SHARE),
         Is.ABOVE,
         0.5,
         says="The trash lost {value} of its reach",
@@ -36,11 +35,11 @@ SHRINKING = Rule(
     severity=Severity.WARNING,
     for_seconds=0,
     clear_seconds=10 * MINUTE,
-    summary="The trash is dropping recent deletions to free space on {node}",
-    meaning="A disk is short of space, and the trash reaches back far less than it did in the last two days.",
+    summary="The trash of bucket {bucket} is dropping recent deletions to free space",
+    meaning="A disk is short of space, and the bucket's trash reaches back far less than in the last two days.",
     impact="Writes continue, but older deletions can no longer be undone from the trash.",
     diagnosis="Check how far back the trash reaches, and whether a client writes or overwrites more than usual.",
-    command="dwctl cluster status",
+    command="dwctl trash list",
     mitigation="Restore what you need now. Stop the client, add disks, or shorten `trash.period` for busy buckets.",
     runbook="docs/how-to/disks.md#space-and-the-trash",
 )

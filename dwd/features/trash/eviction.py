@@ -1,33 +1,40 @@
-"""Drops the oldest entries of the trash across shards, and measures how much of its reach that costs.
-
-The caller says how much may stay, not how much must go. Nodes that run short together thus free the space only once.
-"""
+"""Drops entries before their time, the oldest of a bucket first, and reports which buckets lost them."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import TypeAlias
 
 import structlog
 
 from dwd.base.errors import DwError
-from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
-from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
+from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.units import HOUR_SECONDS
 from dwd.features.context import FeatureContext
-from dwd.features.trash.core.headroom import RecentPeak
+from dwd.features.trash.core.fairness import Claim, choose_claim
+from dwd.features.trash.core.reach import Reach
 from dwd.features.trash.signals import EVICTED
-from dwd.features.trash.survey import get_survey
-from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.trash.commands import DROPPED_MAX, DropTrash, TrashTotal
+from dwd.features.trash.survey import Place, get_survey
+from dwd.meta.core.control.commands import Holder
+from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
+from dwd.meta.trash.buckets import find_owner, report_eviction
 from dwd.meta.trash.settings import trash_seconds
+from dwd.runtime.observability.metrics import Reading
 
 COMMANDS_MAX = 16
 COMMAND_SECONDS = 3.0
 SKIP_SECONDS = 10.0
-"""How long a shard that failed a command is left out. Younger entries of other shards go instead."""
-AGE_SHARE = 0.05
-"""One command drops entries whose age is within this share of the oldest. The order across shards is that exact."""
-SPAN_MS_MIN = 250
+"""How long a shard that failed a command is left out. Other entries go instead."""
+PORTIONS = 4
+"""The bucket that gives way is chosen at least this often in a step."""
+AGE_SHARE, SPAN_MS_MIN = 0.05, 250
+"""The order of a bucket's entries across shards is exact to this share of their age."""
+FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
+
+Weights: TypeAlias = Mapping[Place, int]
 
 _log = structlog.get_logger("dwd.meta")
 
@@ -36,60 +43,82 @@ class Evictor:
     def __init__(self, context: FeatureContext) -> None:
         self._meta, self._clock, self._survey = context.meta, context.clock, get_survey(context)
         self._failed_at: dict[GroupId, float] = {}
-        self._usual_reach = RecentPeak(2 * DAY_SECONDS)
-        self._reach_lost, self.evicted_at = 0.0, -math.inf
+        self._reaches: dict[str, Reach] = {}
+        """The buckets that gave way, the latest last."""
 
-    def get_reach_lost(self) -> float:
-        """Returns the share of its recent reach that the trash lost, if it gave way within the last hour."""
-        return self._reach_lost if self._clock.monotonic() < self.evicted_at + HOUR_SECONDS else 0.0
-
-    async def shrink(
-        self, groups: Collection[GroupId], *, block_bytes: float = math.inf, meta_bytes: float = math.inf
-    ) -> bool:
-        """Drops entries until these shards together keep at most the given bytes. Returns whether more must go.
-
-        Entries that arrive meanwhile take no new space, so they do not add to what must go.
-        """
+    def read_reach_lost(self) -> Reading:
         now = self._clock.monotonic()
+        latest = list(self._reaches.items())[-ALERTS_MAX:]
+        return [(reach.get_lost(now), {"bucket": bucket}) for bucket, reach in latest]
+
+    async def evict(self, weigh: Callable[[], Weights], excess: int, *, of_blocks: bool) -> Counter[Place]:
+        """Drops entries that weigh about `excess`, and returns the weight that each place lost."""
+        now, lost = self._clock.monotonic(), Counter[Place]()
         self._failed_at = {group: at for group, at in self._failed_at.items() if now < at + SKIP_SECONDS}
-        block_excess = meta_excess = math.inf
         for _ in range(COMMANDS_MAX):
-            shards = self._survey.shards
-            totals = [(group, total) for group in groups if group in shards for total in shards[group].trash]
-            block_excess = min(block_excess, sum(total.block_bytes for _, total in totals) - block_bytes)
-            meta_excess = min(meta_excess, sum(total.meta_bytes for _, total in totals) - meta_bytes)
-            candidates = [(group, total) for group, total in totals if group not in self._failed_at]
-            if not candidates or max(block_excess, meta_excess) <= 0:
-                return False
-            group, oldest = min(candidates, key=lambda candidate: candidate[1].oldest)
+            weights = {place: weight for place, weight in weigh().items() if place.group not in self._failed_at}
+            if not any(weights.values()) or lost.total() >= excess:
+                break
+            totals = self._survey.map_totals()
+            claim = choose_claim(self._list_claims(weights, totals))
+            places = [place for place in weights if (place.bucket, place.created) == (claim.bucket, claim.created)]
+            place, *later = sorted(places, key=lambda place: totals[place].oldest)
+            total, portion = totals[place], min(excess - lost.total(), math.ceil(excess / PORTIONS))
+            entry_weight = claim.weight / sum(totals[place].entries for place in places)
+            is_weighed = of_blocks and 2 * sum(totals[place].block_bytes for place in places) >= claim.weight
+            command = DropTrash(
+                bucket=place.bucket,
+                created=place.created,
+                through=max(totals[later[0]].oldest, self._add_tolerance(total.oldest)) if later else END_OF_TIME,
+                limit=DROPPED_MAX if is_weighed else min(DROPPED_MAX, math.ceil(portion / entry_weight)),
+                bytes_max=portion if of_blocks else 0,
+            )
             try:
-                receipt = await self._drop(group, oldest, block_excess, meta_excess)
+                receipt = await self._meta.shard(place.group, command, deadline=self._deadline())
+                if receipt.count:
+                    lost[place] += receipt.size if is_weighed else math.ceil(receipt.count * entry_weight)
+                    await self._report(total, receipt.count)
+                await self._survey.read_shard(place.group, linearizable=True)
             except DwError as error:
-                _log.warning("the trash of a shard cannot give way", shard=group, error=str(error))
-                self._failed_at[group] = self._clock.monotonic()
-            else:
-                block_excess -= receipt.size
-                meta_excess -= receipt.count * oldest.meta_bytes / max(1, oldest.entries)
-        return True
+                _log.warning("the trash of a shard cannot give way", shard=place.group, error=str(error))
+                self._failed_at[place.group] = self._clock.monotonic()
+        return lost
 
-    async def _drop(self, group: GroupId, oldest: TrashTotal, block_excess: float, meta_excess: float) -> Receipt:
-        age_ms = max(0, self._clock.unix_ms() - stamp_ms(oldest.oldest))
-        through = stamp_from_unix_ms(stamp_ms(oldest.oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
-        if meta_excess > 0:
-            entries = math.ceil(meta_excess * oldest.entries / max(1, oldest.meta_bytes))
-            command = DropTrash(through=through, limit=min(entries, DROPPED_MAX))
-        else:
-            command = DropTrash(through=through, bytes_max=math.ceil(block_excess))
-        receipt = await self._meta.shard(group, command, deadline=self._clock.monotonic() + COMMAND_SECONDS)
-        if receipt.count:
-            EVICTED.add(receipt.count)
-            self._record_reach(age_ms / 1000, trash_seconds(self._meta.view.topology(), oldest.bucket))
-        await self._survey.read_shard(group, linearizable=True)
-        return receipt
+    def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
+        view, places = self._meta.view, defaultdict[tuple[str, int], list[Place]](list)
+        for place in weights:
+            places[place.bucket, place.created].append(place)
+        return [
+            Claim(
+                bucket=bucket,
+                created=created,
+                owner=(owner := find_owner(view, bucket, created)),
+                weight=weight,
+                size=sum(totals[place].size for place in own),
+                bucket_quota=view.quota(Holder.BUCKET, bucket).bytes,
+                owner_quota=view.quota(Holder.USER, owner).bytes,
+            )
+            for (bucket, created), own in places.items()
+            if (weight := sum(weights[place] for place in own))
+        ]
 
-    def _record_reach(self, age_seconds: float, period_seconds: int) -> None:
-        """Measures the reach as a share of the period. Before the trash first gives way, that share is 1."""
-        self.evicted_at = self._clock.monotonic()
-        reach = age_seconds / period_seconds if age_seconds < period_seconds else 1.0
-        usual = self._usual_reach.add(reach, self.evicted_at, initial=1.0)
-        self._reach_lost = 1 - reach / usual if usual else 0.0
+    def _add_tolerance(self, oldest: Stamp) -> Stamp:
+        age_ms = self._clock.unix_ms() - stamp_ms(oldest)
+        return stamp_from_unix_ms(stamp_ms(oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
+
+    async def _report(self, total: TrashTotal, entries: int) -> None:
+        bucket, now = total.bucket, self._clock.monotonic()
+        EVICTED.add(entries, bucket=bucket)
+        age_seconds = max(0, self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000
+        period_seconds = trash_seconds(self._meta.view.topology(), bucket)
+        reach = self._reaches[bucket] = self._reaches.pop(bucket, None) or Reach(now)
+        reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
+        if len(self._reaches) > FOLLOWED_MAX:
+            del self._reaches[next(iter(self._reaches))]
+        if now >= reach.report_at:
+            with suppress(DwError):  # the next drop tries again
+                await report_eviction(self._meta, self._clock, bucket, "a disk is short of space")
+                reach.report_at = now + HOUR_SECONDS
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + COMMAND_SECONDS

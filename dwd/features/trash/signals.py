@@ -16,11 +16,16 @@ REACH = gauge(
 )
 REACH_LOST = gauge(
     "dwd.trash.reach_lost",
-    "Share of its recent reach that the trash gave up for this node's disks in the last hour",
+    "Share of its recent reach that a bucket's trash gave up for this node's disks in the last hour",
+    labels=("bucket",),
     needed_by=Audience.ON_CALL,
 )
 EVICTED = counter(
-    "dwd.trash.evicted", "Entries dropped from the trash early to free space", "{entry}", needed_by=Audience.PLANNERS
+    "dwd.trash.evicted",
+    "Entries dropped from the trash early to free space",
+    "{entry}",
+    labels=("bucket",),
+    needed_by=Audience.PLANNERS,
 )
 EMPTIED = gauge(
     "dwd.trash.emptied",

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
+from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, stamp_ms
@@ -15,6 +18,14 @@ from dwd.meta.core.shard.trash.commands import GetTrashTotals, TrashTotal
 
 READ_SECONDS = 2.0
 READS_AT_ONCE = 16
+
+
+class Place(NamedTuple):
+    """The trash of one bucket in one shard."""
+
+    group: GroupId
+    bucket: str
+    created: int
 
 
 @frozen
@@ -39,6 +50,42 @@ class Survey:
 
     def list_totals(self) -> list[TrashTotal]:
         return [total for shard in self.shards.values() for total in shard.trash]
+
+    def map_totals(self) -> dict[Place, TrashTotal]:
+        shards = self.shards.items()
+        return {Place(group, total.bucket, total.created): total for group, shard in shards for total in shard.trash}
+
+    def weigh_local_rows(self) -> dict[Place, int]:
+        """Returns the bytes that the trash takes in this node's databases."""
+        totals = self.map_totals().items()
+        return {place: total.meta_bytes for place, total in totals if self.shards[place.group].position}
+
+    def weigh_blocks(self) -> dict[Place, int]:
+        """Returns the bytes in blocks that only the trash keeps, before redundancy.
+
+        An entry weighs nothing if another shard shares its data. But whatever a bucket stores beyond the size of its
+        objects is trash too, unless it has uploads or may lie in a remote tier.
+        """
+        totals, unowned, stored, packed = self.map_totals(), Counter[str](), Counter[str](), Counter[str]()
+        has_tiers = any(is_remote_tier_profile(row.name) for row in self._meta.view.topology().settings)
+        usages = [] if has_tiers else [usage for shard in self.shards.values() for usage in shard.usage]
+        for usage in usages:
+            unowned[usage.bucket] += usage.packed - usage.bytes
+            packed[usage.bucket] += usage.packed
+            stored[usage.bucket] += usage.stored
+        uploading, sizes, weighed = {usage.bucket for usage in usages if usage.uploads}, Counter[str](), Counter[str]()
+        for total in totals.values():
+            sizes[total.bucket] += max(0, total.size - total.meta_bytes)
+            weighed[total.bucket] += total.block_bytes
+
+        def weigh(total: TrashTotal) -> int:
+            name = total.bucket
+            if name in uploading or not packed[name] or not sizes[name]:
+                return total.block_bytes
+            missed = max(0, min(unowned[name], sizes[name]) * stored[name] // packed[name] - weighed[name])
+            return total.block_bytes + missed * max(0, total.size - total.meta_bytes) // sizes[name]
+
+        return {place: weigh(total) for place, total in totals.items()}
 
     async def refresh(self, *, remote_seconds: float) -> Collection[GroupId]:
         """Reads the local replicas that have changed, and other shards once their figures are `remote_seconds` old.

@@ -5,24 +5,36 @@ Its record's secret is the bucket's encryption key, so keyring rotation covers i
 
 from __future__ import annotations
 
+import math
+from collections import Counter
+
+from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, stamp_ms
 from dwd.base.json_form import from_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.policy import Policy
+from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import Quota
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import AtRest
 from dwd.meta.core.shard.bundles.members import is_member_name
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.events import record
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 
 KIND = "trash.bucket"
 PIECE_KIND = "trash.configuration"
-BUCKETS_MAX = 500
-"""The most deleted buckets. Beyond it, the one with the fewest entries goes. They all fit in one page of records."""
+BUCKETS_MAX = 20_000
+"""The deleted buckets for which the control group has room. Beyond it, the owner with the most loses its oldest."""
+FORGOTTEN_SHARE = 0.001
+"""The share of that owner's buckets that go together, so that few deletions read all records."""
+PAGE_ROWS_MIN = 500
+"""A page with fewer records is the last. The first page is cached."""
 
 
 @frozen
@@ -67,6 +79,7 @@ class Piece:
 
 class DeletedBuckets:
     def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
+        self._meta, self._clock = meta, clock
         self.records = Records(KIND, DeletedBucket, meta=meta, clock=clock, ring=ring)
         self.pieces = Records(PIECE_KIND, Piece, meta=meta, clock=clock)
 
@@ -74,11 +87,56 @@ class DeletedBuckets:
         await self.pieces.trim(0, prefix=f"{bucket.record_name}/")
         await self.records.remove(bucket.record_name)
 
+    async def make_room(self) -> None:
+        """Forgets some deleted buckets if there are BUCKETS_MAX. Their entries then expire."""
+        view = self._meta.view
+        if len(view.list_record_paths(f"{KIND}/")) < BUCKETS_MAX:
+            return
+        deleted = [kept.value async for kept in self.records.each()]
+        ((owner, _),) = Counter(bucket.owner for bucket in deleted).most_common(1)
+        own = sorted((bucket for bucket in deleted if bucket.owner == owner), key=lambda bucket: bucket.deleted)
+        for bucket in own[: math.ceil(FORGOTTEN_SHARE * len(own))]:
+            await report_eviction(self._meta, self._clock, bucket.name, "its owner has deleted too many buckets")
+            await self.forget(bucket)
+
 
 def list_records(view: ControlView, name: str = "") -> list[DeletedBucket]:
     """Returns the records, newest first, including those of buckets whose deletion or return is unfinished."""
-    rows = view.records(f"{KIND}/{name}/" if name else f"{KIND}/")
+    prefix = f"{KIND}/{name}/" if name else f"{KIND}/"
+    rows = view.records(prefix)
+    if len(rows) >= PAGE_ROWS_MIN:
+        rows = tuple(filter(None, map(view.find_record, view.list_record_paths(prefix))))
     return sorted((from_json(DeletedBucket, row.body) for row in rows), key=lambda bucket: -bucket.deleted)
+
+
+def list_identities(view: ControlView) -> list[tuple[str, int]]:
+    """Returns the name and the creation of each record's bucket, without reading the records."""
+    paths = (path.split("/") for path in view.list_record_paths(f"{KIND}/"))
+    return [(name, int(created)) for _, name, created in paths]
+
+
+def find_record(view: ControlView, name: str, created: int) -> DeletedBucket | None:
+    row = view.find_record(f"{KIND}/{name}/{created}")
+    return None if row is None else from_json(DeletedBucket, row.body)
+
+
+def find_owner(view: ControlView, name: str, created: int) -> str:
+    """Returns the owner of a present or deleted bucket, or "" if it is unknown."""
+    if (row := view.bucket(name)) is not None and row.created == created:
+        return row.owner
+    return deleted.owner if (deleted := find_record(view, name, created)) else ""
+
+
+async def report_eviction(meta: MetaClient, clock: Clock, bucket: str, reason: str) -> None:
+    """Records in the cluster's history, once a day, that a bucket's trash lost entries early."""
+    event = RecordEvent(
+        kind="bucket.trash_evicted",
+        text=f"the trash of bucket {bucket} dropped entries early, because {reason}",
+        about=(subjects.bucket(bucket),),
+        severity=Severity.WARNING,
+        key=f"trash_evicted.{clock.unix_ms() // DAY_MS}.{bucket}",
+    )
+    await record(meta, event, deadline=clock.monotonic() + CALL_SECONDS)
 
 
 def list_deleted_buckets(view: ControlView, name: str = "") -> list[DeletedBucket]:
@@ -106,11 +164,17 @@ def is_block_of_deleted_bucket(view: ControlView, name: str, block: BlockId) -> 
 
 
 def is_owned_by_deleted_bucket(view: ControlView, owned: OwnedBlock) -> bool:
-    """Like `is_block_of_deleted_bucket`, but also recognizes a block that was encoded again after the deletion."""
-    first = owned.original
-    if not first or is_member_name(first):  # the ID of a bundle's member holds no time
-        first = owned.stored.block
-    return is_block_of_deleted_bucket(view, owned.bucket, first)
+    """Like `is_block_of_deleted_bucket`, but also recognizes a block that was encoded again after the deletion.
+
+    The ID of a former member of a bundle holds no time. Such a block therefore changes to no other storage class while
+    a deleted bucket of that name has a trash.
+    """
+    first = owned.original or owned.stored.block
+    if not is_member_name(first):
+        return is_block_of_deleted_bucket(view, owned.bucket, first)
+    if owned.storage_class and view.has_records(KIND) and list_deleted_buckets(view, owned.bucket):
+        return True
+    return is_block_of_deleted_bucket(view, owned.bucket, owned.stored.block)
 
 
 def exists(view: ControlView, name: str, created: int) -> bool:

@@ -11,13 +11,15 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import SettingRow
 from dwd.meta.core.shard.trash.commands import DropTrash, TrashTotal
 from dwd.meta.idle_groups import ALWAYS, IdleGroups
-from dwd.meta.trash.buckets import KIND, exists, list_deleted_buckets
+from dwd.meta.trash.buckets import KIND, exists, find_record, list_identities
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import OFF
 
 RECHECK_SECONDS = 3_600.0
 """The longest wait for an entry's end, because the time of day may jump."""
-PAUSE_SECONDS = 1.0
+PAUSE_SECONDS, PAUSE_SECONDS_MAX = 1.0, 60.0
+PAUSE_FACTOR = 20
+"""A pass over many buckets is followed by a pause this many times as long."""
 
 
 class TrashExpiry:
@@ -43,7 +45,8 @@ class TrashExpiry:
         for group in due:
             more = await self._expire_shard(group) or more
         if not more:
-            self._paused_until = now + PAUSE_SECONDS
+            pause = PAUSE_FACTOR * (self._clock.monotonic() - now)
+            self._paused_until = now + max(PAUSE_SECONDS, min(pause, PAUSE_SECONDS_MAX))
         return more
 
     async def _expire_shard(self, group: GroupId) -> bool:
@@ -66,16 +69,16 @@ class TrashExpiry:
 
     async def _forget_buckets(self, group: GroupId, totals: list[TrashTotal]) -> None:
         here = {(total.bucket, total.created) for total in totals}
-        for bucket in list_deleted_buckets(self._meta.view):
-            if (bucket.name, bucket.created) not in here and group in self._meta.holders(bucket.name):
-                await self._trash.forget_emptied_buckets(bucket.name)
+        for name in {name for name, created in list_identities(self._meta.view) if (name, created) not in here}:
+            if group in self._meta.holders(name):
+                await self._trash.forget_emptied_buckets(name)
 
     def _seconds_left(self, total: TrashTotal) -> float:
         return self._period(total) - (self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000
 
     def _period(self, total: TrashTotal) -> int:
         view = self._meta.view
-        for deleted in list_deleted_buckets(view, total.bucket):
-            if deleted.created == total.created:
-                return self._trash.seconds() if deleted.seconds is None else deleted.seconds
-        return self._trash.seconds(total.bucket) if exists(view, total.bucket, total.created) else OFF
+        is_present, deleted = exists(view, total.bucket, total.created), find_record(view, total.bucket, total.created)
+        if deleted is not None and (deleted.is_returning or not is_present):
+            return self._trash.seconds() if deleted.seconds is None else deleted.seconds
+        return self._trash.seconds(total.bucket) if is_present else OFF

@@ -67,6 +67,7 @@ class NodeBlockReports:
                     hung=usage is not None and usage.hung,
                     suspect=bool(device.suspect),
                     trash=usage.trash_bytes if usage is not None else 0,
+                    released=usage.released_bytes if usage is not None else 0,
                     dead=usage.dead_bytes if usage is not None else 0,
                 )
             )

@@ -20,6 +20,7 @@ from dwd.base.errors import DeadlineExceeded
 from dwd.base.ids import CONTROL_GROUP, BlockId, ClusterId, GroupId, LogIndex, NodeId, Stamp, Term, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.base.regions import Region
+from dwd.blocks.devices.fragments import Purpose
 from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_envelope, encode_envelope
 from dwd.meta.core.apply import Command, Envelope, RegisterSession
@@ -74,8 +75,10 @@ class Shelf(FakeBlockStore):
         super().__init__()
         self._clock = clock
 
-    async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
-        stored = await super().write(data, policy=policy, owner=owner, deadline=deadline)
+    async def write(
+        self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float, purpose: Purpose = Purpose.CLIENT
+    ) -> StoredBlock:
+        stored = await super().write(data, policy=policy, owner=owner, deadline=deadline, purpose=purpose)
         block = BlockId(stamp_from_unix_ms(self._clock.unix_ms()).to_bytes(8) + stored.block[8:])
         self.held[block] = self.held.pop(stored.block)
         return replace(stored, block=block)

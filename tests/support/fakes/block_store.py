@@ -11,6 +11,7 @@ from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.ids import BlockId, LayoutEpoch, stamp_from_unix_ms
 from dwd.base.policy import AUTO, Policy
+from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
@@ -32,7 +33,9 @@ class FakeBlockStore:
         self.read_gate: asyncio.Event | None = None
         self.reads_ended = 0
 
-    async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
+    async def write(
+        self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float, purpose: Purpose = Purpose.CLIENT
+    ) -> StoredBlock:
         self.writes += 1
         number = self.writes
         await (self.gate.wait() if self.gate is not None else asyncio.sleep(0))

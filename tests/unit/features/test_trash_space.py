@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -14,21 +15,31 @@ import pytest
 
 from dwctl.views.status_page import render_trash
 from dwd.api.admin.context import DeviceReport
+from dwd.api.admin.rpc import protection
+from dwd.base import subjects
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.instants import parse_time
-from dwd.base.units import DAY_MS, GIB, KIB
+from dwd.base.limits import disk_reserve_bytes
+from dwd.base.units import DAY_MS, GIB, KIB, MIB
 from dwd.base.versions import Versioning
+from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
-from dwd.features.trash import doctor, emptied_worker, eviction, space_worker
+from dwd.features.trash import bundle_sweep, doctor, emptied_worker, space_worker
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
 from dwd.features.trash.disks import LocalDisks
 from dwd.features.trash.status import add_trash
-from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.shard.trash.commands import ListTrash
+from dwd.meta.core.control.commands import CreateUser, Holder, Quota, SetQuota, SetSetting
+from dwd.meta.core.control.events.commands import ListEvents
+from dwd.meta.core.control.records import table
+from dwd.meta.core.shard.commands import AckGc
+from dwd.meta.core.shard.queries import GcPage
+from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash
 from dwd.meta.disk import reclaiming
+from dwd.meta.trash import buckets
 from dwd.meta.trash.client import Trash
 from dwd.objects.core.headers import ObjectHeaders
+from dwd.objects.values import CopySource
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.runtime.worker import Progress, Worker
 from tests.support.fakes.alert_bench import Bench
@@ -38,6 +49,7 @@ from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.support.fakes.proofs import proves
 from tests.support.features.alerts import alerts
 from tests.support.objects.bodies import ADMIN, BytesBody
+from tests.support.objects.shared_blocks import body, compress, read, together
 
 __all__ = ["alerts"]  # a fixture
 
@@ -48,11 +60,12 @@ BUCKETS = ("aaa", "zzz")
 
 
 class Site:
-    """A node whose device frees nothing by itself, as while garbage collection lags. Its sizes count objects."""
+    """A node whose device frees nothing until `run` collects the garbage. Its sizes count objects."""
 
     def __init__(self, node: ObjectNode, stack: ExitStack) -> None:
         self.node, self.stack, self.free, self.used, self.seconds_ahead = node, stack, 1_000, 0, 0
-        self.metadata = SimpleNamespace(free=GIB, total=GIB, reusable=0, low_bytes=0, trash=0)
+        self.metadata = SimpleNamespace(free=GIB, total=GIB, reusable=0, trash=0)
+        self.released = 0
         self.disks = LocalDisks(devices=AsyncMock(), metadata=self.metadata, metadata_file_system=1)
 
     def build_context(self) -> FakeContext:
@@ -64,7 +77,7 @@ class Site:
             topology=SimpleNamespace(devices=lambda: {DEVICE: SimpleNamespace(is_placeable=True)}),
             workers=Mock(),
             stack=self.stack,
-            components={LocalDisks: self.disks},
+            components={LocalDisks: self.disks, ErasureBlockStore: self.node.shelf},
         )
 
     async def start(self, module=space_worker) -> Worker:
@@ -74,6 +87,7 @@ class Site:
 
     async def devices(self, *, recount: bool) -> list[DeviceReport]:
         sizes = {"used": self.used * SIZE, "free": self.free * SIZE, "total": 1_000 * GIB}
+        sizes["released"] = self.released * SIZE
         return [DeviceReport(device=DEVICE, path="/d", weight=1, failed="", fragments=0, **sizes)]
 
     async def put(self, key: int, size: int = 1, bucket: str = "aaa") -> None:
@@ -90,6 +104,29 @@ class Site:
             await self.delete(key, BUCKETS[key % 2])
             await pass_millisecond()
         self.used = 20 * size // SIZE
+
+    async def churn(self, bucket: str, count: int, first: int = 0) -> None:
+        for key in range(first, first + count):
+            await self.put(key, SIZE, bucket)
+            await self.delete(key, bucket)
+        self.used += count
+
+    def count_held(self) -> int:
+        return sum(map(len, self.node.shelf.held.values())) // SIZE
+
+    async def run(self, worker: Worker) -> None:
+        """Lets the worker take its steps, and collects the garbage after each."""
+        meta = self.node.meta
+        for _ in range(12):
+            held = self.count_held()
+            await settle(worker)
+            for group in meta.shards():
+                rows = (await meta.read_group(group, GcPage(before=END_OF_TIME), deadline=soon())).rows
+                if blocks := tuple(row.stored.block for row in rows):
+                    await meta.shard(group, AckGc(blocks=blocks), deadline=soon())
+                    self.released += sum(len(self.node.shelf.held.pop(block)) for block in blocks) // SIZE
+            freed = held - self.count_held()
+            self.free, self.used = self.free + freed, self.used - freed
 
     async def list_trash(self) -> list[int]:
         meta = self.node.meta
@@ -110,8 +147,7 @@ async def settle(worker: Worker) -> None:
 
 @pytest.fixture
 async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Site]:
-    monkeypatch.setattr(eviction, "SPAN_MS_MIN", 1)
-    monkeypatch.setattr(eviction, "AGE_SHARE", 0)
+    monkeypatch.setattr(bundle_sweep, "YOUNG_MS", -60_000)
     async with object_node(tmp_path, shards=2) as node:
         await node.meta.control(SetSetting(name="trash.period", value="7d"), deadline=soon())
         for bucket in BUCKETS:
@@ -121,20 +157,48 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 
 
 @proves("TrashShrinking")
-async def test_oldest_entries_of_all_shards_go_once_when_two_nodes_run_short(alerts: Bench, site: Site) -> None:
-    await site.fill_trash()
-    workers = [await site.start(), space_worker.TrashSpaceWorker(site.build_context())]
-    await settle(workers[1])
+async def test_loss_is_reported_by_bucket(alerts: Bench, site: Site) -> None:
+    await site.churn("aaa", 20)
+    worker = await site.start()
     await alerts.is_quiet("TrashShrinking")
-    assert await site.list_trash() == list(range(20))
     site.disks.devices.set_trash_bytes.assert_awaited_with(DEVICE, pytest.approx(20 * SIZE, rel=0.01))
     site.free = 1
-    for worker in workers * 3:
-        await settle(worker)
-    assert await site.list_trash() == list(range(3, 20))
-    await alerts.fires("TrashShrinking")
+    await settle(worker)
+    assert dict((await alerts.fires("TrashShrinking")).labels) == {"bucket": "aaa"}
+    (event,) = site.node.meta.view.events(ListEvents(kinds=("bucket.trash_evicted",))).events
+    assert "bucket aaa" in event.text
     site.seconds_ahead = 3_600
     await alerts.resolves("TrashShrinking")
+
+
+async def test_oldest_entries_go_until_the_device_has_its_room(site: Site) -> None:
+    await site.churn("aaa", 40)
+    worker = await site.start()
+    site.free = 1
+    await site.run(worker)
+    assert 0.15 * 41 <= site.free <= 0.25 * 41
+    assert await site.list_trash() == list(range(site.free - 1, 40))
+
+
+async def test_dropping_stops_when_the_device_gains_nothing(site: Site) -> None:
+    await site.churn("aaa", 40)
+    worker = await site.start()
+    site.free = 1
+    for site.seconds_ahead in range(0, 300, 10):
+        await settle(worker)
+    assert 32 <= len(await site.list_trash()) < 40
+
+
+async def test_second_node_waits_for_the_space_that_the_first_has_dropped(site: Site) -> None:
+    await site.churn("aaa", 40)
+    first, second = await site.start(), space_worker.TrashSpaceWorker(site.build_context())
+    await settle(second)
+    site.free = 1
+    await settle(first)
+    left = await site.list_trash()
+    for worker in (second, first) * 2:
+        await settle(worker)
+    assert await site.list_trash() == left != list(range(40))
 
 
 async def test_deleting_from_a_nearly_full_store_drops_nothing(site: Site) -> None:
@@ -142,7 +206,7 @@ async def test_deleting_from_a_nearly_full_store_drops_nothing(site: Site) -> No
     site.free, site.used = 1, 20
     await settle(worker)
     await site.fill_trash()
-    await settle(worker)
+    await site.run(worker)
     assert await site.list_trash() == list(range(20))
 
 
@@ -158,16 +222,106 @@ async def test_other_shards_give_way_when_one_has_no_leader(site: Site, monkeypa
     monkeypatch.setattr(meta, "shard", propose_unless_first)
     site.free = 1
     await settle(worker)
-    assert set(range(20)).difference(await site.list_trash()) == {1, 3, 5}
+    assert set(range(20)).difference(await site.list_trash()) == {1, 3}
 
 
-async def test_inline_entries_give_way_to_the_metadata_disk(site: Site) -> None:
-    await site.fill_trash(10 * KIB)
+async def test_owner_who_churns_gives_way_although_each_of_its_buckets_holds_less(site: Site) -> None:
+    await site.churn("aaa", 8)
+    await site.node.meta.control(CreateUser(name="busy"), deadline=soon())
+    for number in range(6):
+        await site.node.service.create_bucket(replace(ADMIN, user="busy"), f"busy{number}", deadline=soon())
+        await site.churn(f"busy{number}", 5)
     worker = await site.start()
-    site.metadata.free = site.metadata.trash // 3
-    for _ in range(3):
+    site.free = 1
+    await site.run(worker)
+    assert site.free > 5
+    assert await site.list_trash() == list(range(8))
+
+
+async def test_trash_beyond_a_quota_gives_way_before_a_larger_accident(site: Site) -> None:
+    await site.churn("aaa", 20)
+    await site.node.meta.control(
+        SetQuota(holder=Holder.BUCKET, name="zzz", quota=Quota(bytes=2 * SIZE)), deadline=soon()
+    )
+    await site.churn("zzz", 10, first=20)
+    worker = await site.start()
+    site.free = 1
+    await site.run(worker)
+    assert site.free > 3
+    assert await site.list_trash() == [*range(20), *range(19 + site.free, 30)]
+
+
+async def test_entries_without_blocks_stay_when_a_device_is_full(site: Site) -> None:
+    await site.put(0)
+    await site.delete(0)
+    await site.churn("zzz", 20, first=1)
+    worker = await site.start()
+    for _ in range(4):
+        site.free = 0
+        await site.run(worker)
+    kept = await site.list_trash()
+    assert kept[0] == 0
+    assert kept[1] > 5
+
+
+async def test_bundles_are_rewritten_so_that_dropped_files_free_their_space(site: Site) -> None:
+    await site.node.service.create_bucket(ADMIN, "bkt", deadline=soon())
+    keys = [f"{number:02}" for number in range(30)]
+    await together(site.node, *keys)
+    for key in keys[::3]:
+        await site.node.service.delete(ADMIN, "bkt", key, deadline=soon())
+    site.used = held = site.count_held()
+    worker = await site.start()
+    site.free = 0
+    await site.run(worker)
+    (total,) = await Trash(site.node.meta, CLOCK).totals("bkt")
+    assert held - site.count_held() >= 10 - total.entries > 0
+    assert await read(site.node, "01") == body("01")
+
+
+@pytest.mark.parametrize("zeros_first", [True, False])
+async def test_compressed_entry_weighs_what_all_its_blocks_store(site: Site, zeros_first: bool) -> None:
+    await site.node.service.create_bucket(ADMIN, "bkt", deadline=soon())
+    await compress(site.node, 1)
+    halves = [bytes(4 * MIB), os.urandom(4 * MIB)]
+    image = BytesBody(b"".join(halves if zeros_first else halves[::-1]))
+    await site.node.service.put(ADMIN, "bkt", "0", image, headers=ObjectHeaders(), deadline=soon())
+    await site.delete(0, "bkt")
+    (total,) = await Trash(site.node.meta, CLOCK).totals("bkt")
+    assert total.block_bytes == pytest.approx(4 * MIB, rel=0.01)
+
+
+async def test_entries_that_weigh_nothing_count_with_what_their_bucket_stores(site: Site) -> None:
+    await site.put(0, SIZE)
+    await site.node.service.copy(ADMIN, CopySource(bucket="aaa", key="0"), "aaa", "1", deadline=soon())
+    await site.delete(0)
+    await site.delete(1)
+    await Trash(site.node.meta, CLOCK).purge(DropTrash(bucket="aaa", prefix="1"))  # it carried the weight of both
+    site.used = 1
+    await site.start()
+    site.disks.devices.set_trash_bytes.assert_awaited_with(DEVICE, pytest.approx(SIZE, rel=0.01))
+
+
+async def test_inline_entries_give_way_until_the_metadata_disk_has_as_much_room(site: Site) -> None:
+    for key in range(150):
+        await site.put(key, 15 * KIB)
+    await asyncio.gather(*map(site.delete, range(150)))
+    worker = await site.start()
+    site.metadata.free = disk_reserve_bytes(site.metadata.total)
+    rows = site.metadata.trash
+    for _ in range(20):
         await settle(worker)
-    assert await site.list_trash() == list(range(7, 20))
+        site.metadata.reusable = rows - (await Trash(site.node.meta, CLOCK).totals())[0].meta_bytes
+    assert 70 <= len(await site.list_trash()) <= 110
+
+
+@pytest.mark.parametrize("free_mib", [0, 100, 129, 200])
+async def test_few_rows_stay_when_another_program_fills_the_metadata_disk(site: Site, free_mib: int) -> None:
+    await site.fill_trash()
+    worker = await site.start()
+    site.metadata.free = free_mib * MIB
+    await site.run(worker)
+    assert await site.list_trash() == list(range(20))
 
 
 async def test_refused_write_waits_only_while_the_trash_has_space(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -183,12 +337,35 @@ async def test_refused_write_waits_only_while_the_trash_has_space(site: Site, mo
     assert len(await site.list_trash()) == 20
     with pytest.raises(NoSpace):
         await waiter.retry(AsyncMock(), refusal, soon())
-    site.free = -20
-    await settle(worker)
-    site.seconds_ahead = 100
-    await settle(worker)
+    site.free = 0
+    for site.seconds_ahead in (0, 100, 200):  # the device gains nothing
+        await settle(worker)
     with pytest.raises(NoSpace):
         await waiter.retry(AsyncMock(), refusal, soon())
+
+
+async def test_deleted_bucket_stays_while_another_owner_deletes_too_many(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(buckets, "BUCKETS_MAX", 4)
+    monkeypatch.setattr(buckets, "PAGE_ROWS_MIN", 2)
+    monkeypatch.setattr(table, "PAGE_MAX", 2)
+    service, meta = site.node.service, site.node.meta
+    await meta.control(CreateUser(name="tests"), deadline=soon())
+    await site.churn("aaa", 1)
+    await service.delete_bucket(ADMIN, "aaa", deadline=soon())
+    for name in (f"test{number}" for number in range(5)):
+        await service.create_bucket(replace(ADMIN, user="tests"), name, deadline=soon())
+        await site.churn(name, 2)
+        await service.delete_bucket(ADMIN, name, deadline=soon())
+    assert [bucket.name for bucket in buckets.list_deleted_buckets(meta.view)] == ["test4", "test3", "test2", "aaa"]
+    events = meta.view.events(ListEvents(kinds=("bucket.trash_evicted",))).events
+    assert [event.about for event in events] == [(subjects.bucket("test0"),), (subjects.bucket("test1"),)]
+
+
+def test_status_counts_as_free_only_what_clients_can_write() -> None:
+    info = pb.DeviceInfo(id="1", free_bytes=30, reserve_bytes=20, dead_bytes=5)
+    assert protection._divide_free_space({DEVICE: info}) == {DEVICE: 15}
 
 
 async def test_status_gives_the_age_of_the_oldest_entry(site: Site) -> None:

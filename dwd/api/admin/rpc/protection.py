@@ -121,8 +121,8 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     reported = {info.id: info for info in reply.devices if info.total_bytes and info.state not in {"failed", "hung"}}
     infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}
     free = _divide_free_space(infos)
-    total = {device: free[device] + info.used_bytes for device, info in infos.items()}
-    free = {device: free[device] + info.trash_bytes for device, info in infos.items()}
+    total = {device: max(0, free[device] + info.used_bytes) for device, info in infos.items()}
+    free = {device: max(0, free[device] + info.trash_bytes) for device, info in infos.items()}
     capacity = pb.UsableCapacity(
         profile=profile.scheme,
         total_bytes=compute_usable_bytes(layout.devices, total, profile),
@@ -134,7 +134,7 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
 
 
 def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
-    """Splits each file system's free space equally among the devices that share it.
+    """Splits what clients can write to each file system equally among its devices. The reserve counts as negative.
 
     The datasets of a ZFS pool are separate file systems, but each reports the free space of the whole pool.
     """
@@ -146,7 +146,10 @@ def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId
         device: (info.node, find_pool(info) or info.file_system_id or info.id) for device, info in infos.items()
     }
     sharers = Counter(file_systems.values())
-    return {device: info.free_bytes // sharers[file_systems[device]] for device, info in infos.items()}
+    return {
+        device: (info.free_bytes - info.reserve_bytes) // sharers[file_systems[device]] + info.dead_bytes
+        for device, info in infos.items()
+    }
 
 
 def _is_layout_change_pending(context: AdminContext, layout: Layout) -> bool:

@@ -121,6 +121,7 @@ def _describe_device(node: NodeId, device: DeviceReport, now_ms: int) -> pb.Devi
         total_bytes=device.total,
         reserve_bytes=device.reserve,
         trash_bytes=device.trash,
+        dead_bytes=device.dead,
         file_system_id=device.file_system_id,
         fragments=device.fragments,
         reason=reason,

@@ -44,7 +44,7 @@ While less than this share of the device's stored bytes is live, its emptiest vo
 
 Compaction then copies at most 9 bytes for each byte that it frees.
 """
-LIVE_SHARE_SHORT = 0.95
+LIVE_SHARE_SHORT = 0.98
 """The compaction threshold that replaces LIVE_SHARE once a device's free space has fallen to its reserve."""
 
 if 2 * (FRAME_BYTES_MAX + FRAME_HEADER_BYTES + BATCH_HEADER_BYTES) + HEADER_BYTES > VOLUME_BYTES_MIN:

@@ -170,7 +170,8 @@ RULES = (
             "A client with a valid key is deleting many objects after a privilege change, or is encrypting objects."
         ),
         impact=(
-            "Without versioning or a backup, the objects are lost. The attack continues unless the key was locked out."
+            "The objects can be restored only while the trash, old versions or a backup have them. "
+            "The attack continues unless the key was locked out."
         ),
         diagnosis="Identify the key, and check whether it was locked out.",
         command="dwctl security events --detector {detector}",

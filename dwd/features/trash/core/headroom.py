@@ -1,89 +1,125 @@
-"""Computes how much of a disk the trash must give back.
+"""Decides, step by step, how much of a disk the trash gives back.
 
-The trash keeps a share of the store's space free, so that garbage collection and compaction stay ahead of writers.
-Other programs' files do not count as the store's space. A disk that had less headroom without any trash keeps only
-that. Deleting objects from a nearly full store therefore drops none of them.
+A step is followed by another only once the disk has gained its space. After a step that gained too little, the next
+is half as large and waits twice as long. So a trash that cannot help loses no more than about two steps.
+
+The trash may always keep as much as is free beside it. It gives way to writes and to other programs' files, but not to
+deletions: emptying a nearly full store drops next to nothing.
 """
 
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
+from dwd.base.units import GIB, MIB
 
-DEVICE_SHARE = 0.15
-"""The headroom of a device. Compaction leaves up to a tenth of the data dead, and that counts as headroom."""
-METADATA_SHARE = 0.5
-"""The headroom of a metadata disk. Repairing or splitting a shard copies its database, with the trash."""
-DEAD_SHARE_LEFT = 0.05
-"""What compaction may leave on a full device (`dwd.blocks.devices.volumes.sizes.LIVE_SHARE_SHORT`)."""
+SPARE_BYTES_MIN = MIB
+"""Dropping must be able to leave clients this much room."""
 SHARE_MIN = 0.03
+"""The share of a disk that is freed even if nobody writes."""
 TOLERATED_SHARE = 0.1
 """How much of a small headroom writes may take before the trash gives way."""
+STEP_SHARE, STEP_BYTES_MAX = 1 / 16, 4 * GIB
+"""The usual size of a step. It spans volumes, so that compaction can remove them without copying."""
+HELPFUL_SHARE, COMPLETE_SHARE = 0.25, 0.75
+"""The gains, as shares of a step, at which it has helped, and at which the rest is not awaited."""
+WAIT_SECONDS = 30.0
+FAILURES_MAX = 12
 
 
 @frozen
 class DiskSpace:
-    """The space of one file system, in bytes."""
+    """A measurement of one file system, in bytes."""
 
-    free: int
-    """What clients may still write. It is negative once the reserve is in use."""
+    room: int
+    """What clients can write beside the trash, after compaction. It is negative once the reserve is in use."""
     used: int
-    trash: int
-    """The part of `used` that only the trash keeps."""
-    dead: int = 0
-    """The deleted data that awaits compaction."""
+    wanted: float
+    """The room with which the disk works well."""
+    weight: int
+    """The size of the trash, as the shards count it."""
+    scale: float = 1.0
+    """The bytes of this disk for each byte that the shards count."""
+    released: int
+    """A counter of the bytes that were deleted from the disk. Unlike `room`, it does not depend on writers."""
+    is_settled: bool = True
+    """Whether no deleted data is on its way to `released`."""
 
     @property
-    def room(self) -> int:
-        return self.free + self.dead
+    def trash(self) -> int:
+        return int(self.weight * self.scale)
 
     @property
-    def uncompactable(self) -> int:
-        """The dead bytes that compaction may leave even on a full device."""
-        return min(self.dead, int(DEAD_SHARE_LEFT * (self.used + self.dead)))
+    def size(self) -> int:
+        """The space that other programs leave to the store."""
+        return self.room + self.used
 
     @property
-    def is_filled_by_others(self) -> bool:
-        """Whether clients would be refused even if the store kept nothing here."""
-        return self.room + self.used < 0
+    def spare(self) -> int:
+        """The room that the disk would have without a trash."""
+        return self.room + self.trash
 
     @property
     def is_full(self) -> bool:
-        """Whether clients would be refused even after compaction."""
-        return self.room <= self.uncompactable
+        return self.room < SHARE_MIN * self.size
+
+    @property
+    def step_bytes(self) -> float:
+        return min(STEP_SHARE * self.size, STEP_BYTES_MAX)
+
+
+@frozen
+class _Step:
+    before: DiskSpace
+    expected: float
+    began: float
+    is_judged: bool
 
 
 class Headroom:
-    """Follows one disk, of which `share` should stay free."""
+    """Follows one disk. Times are monotonic seconds."""
 
-    def __init__(self, share: float) -> None:
-        self._share = share
+    def __init__(self) -> None:
+        self._last: DiskSpace | None = None
+        self._step: _Step | None = None
         self._room_max = 0
-        """The most room that the disk has had since the trash was last empty."""
+        """The most room that the disk has had or aimed at since the last step, or since the trash was empty."""
+        self._target = self._gain = self._failures = 0
 
-    def compute_deficit(self, space: DiskSpace) -> int:
-        """Records a measurement, and returns the bytes that the trash should free."""
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the space of a step is still expected."""
+        return self._step is not None
+
+    def can_help(self, space: DiskSpace) -> bool:
+        return not self._failures and min(space.trash, space.spare) >= SPARE_BYTES_MIN
+
+    def plan_step(self, space: DiskSpace, now: float) -> int:
+        """Records a measurement, and returns the weight that the trash should lose now."""
+        last, self._last = self._last or space, space
+        if self._step is not None:
+            self._finish_step(self._step, space, now)
+        elif not space.is_settled and (last.weight - space.weight) * space.scale > space.step_bytes / 4:
+            self.begin_step(last, last.weight - space.weight, now, is_judged=False)  # another node's, or a purge
         self._room_max = max(self._room_max, space.room) if space.trash else space.room
-        size = max(0, space.room + space.used)
-        wanted = min(self._share * size, (1 - TOLERATED_SHARE) * self._room_max)
-        return max(0, int(max(wanted, SHARE_MIN * size + space.uncompactable)) - space.room)
+        if self._step is not None or not space.trash or space.spare < SPARE_BYTES_MIN:
+            return 0
+        floor = SHARE_MIN * space.size
+        if space.room >= min(space.wanted, max(floor, (1 - TOLERATED_SHARE) * self._room_max)):
+            return 0
+        target = min(space.spare / 2, space.wanted + space.step_bytes, max(floor, 2 * self._room_max - space.room))
+        self._target = int(target)
+        limit = max(STEP_SHARE * space.size, 2 * self._gain) / 2**self._failures
+        return max(0, int(min(target - space.room, limit) / space.scale))
 
+    def begin_step(self, before: DiskSpace, weight: int, now: float, *, is_judged: bool = True) -> None:
+        """Records that the trash has lost `weight`. Unless `is_judged`, the step may gain nothing."""
+        self._step = _Step(before=before, expected=weight * before.scale, began=now, is_judged=is_judged)
 
-class RecentPeak:
-    """Remembers the greatest value of about the last `seconds`, in a fixed number of slots."""
-
-    SLOTS = 16
-
-    def __init__(self, seconds: float) -> None:
-        self._slot_seconds = seconds / self.SLOTS
-        self._peaks: dict[int, float] = {}
-
-    def add(self, value: float, now: float, *, initial: float = 0.0) -> float:
-        """Records a value, and returns the peak. If no value is recent, `initial` is recorded too."""
-        current = int(now / self._slot_seconds)
-        recent = {slot: peak for slot, peak in self._peaks.items() if slot > current - self.SLOTS}
-        self._peaks = recent or {current: initial}
-        self._peaks[current] = max(value, self._peaks.get(current, value))
-        return max(self._peaks.values())
-
-    def clear(self) -> None:
-        self._peaks.clear()
+    def _finish_step(self, step: _Step, space: DiskSpace, now: float) -> None:
+        gain = max(0, space.released - step.before.released)
+        has_helped = gain >= HELPFUL_SHARE * step.expected or not step.is_judged
+        is_complete = gain >= COMPLETE_SHARE * step.expected or (has_helped and space.is_settled)
+        if is_complete or now >= step.began + WAIT_SECONDS * 2**self._failures:
+            self._failures = 0 if has_helped else min(self._failures + 1, FAILURES_MAX)
+            self._step, self._gain = None, min(gain, int(step.expected))
+            self._room_max = max(self._target, step.before.room + self._gain)

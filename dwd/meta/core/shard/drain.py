@@ -11,6 +11,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
+from itertools import islice
 from typing import assert_never
 
 from dwd.base import gates
@@ -64,10 +65,11 @@ def release_manifest(shard: Shard, manifest: int) -> None:
         waiting_moves.schedule_retries(shard.tx, first)
 
 
-def iter_manifest_blocks(shard: Shard, manifest: int) -> Iterator[BlockId]:
-    """Yields the block of each extent of a manifest, in order."""
+def iter_manifest_blocks(shard: Shard, manifest: int, *, parts_max: int = 0) -> Iterator[BlockId]:
+    """Yields the block of each extent of a manifest in order, or those of at most `parts_max` evenly spaced parts."""
     (parts,) = shard.tx.row("SELECT parts FROM manifests WHERE manifest = ?", (manifest,)) or (b"",)
-    for _, list_id, _ in iter_parts(parts):
+    stride = 1 + len(parts) // (PART.size * parts_max) if parts_max else 1
+    for _, list_id, _ in islice(iter_parts(parts), 0, None, stride):
         position = 0
         while row_extents := _read_extents(shard, list_id, position):
             yield from (extent.block for extent in row_extents)

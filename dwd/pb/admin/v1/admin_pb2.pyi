@@ -1008,6 +1008,7 @@ class DeviceInfo(_message.Message):
     DISKS_FIELD_NUMBER: _builtins.int
     ROTATING_FIELD_NUMBER: _builtins.int
     TRASH_BYTES_FIELD_NUMBER: _builtins.int
+    DEAD_BYTES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node: _builtins.str
     path: _builtins.str
@@ -1030,6 +1031,8 @@ class DeviceInfo(_message.Message):
     """Whether the device lies on a hard disk."""
     trash_bytes: _builtins.int
     """The estimated part of `used_bytes` that the trash gives back when it is needed."""
+    dead_bytes: _builtins.int
+    """Deleted data that compaction gives back. It is neither used nor free."""
     @_builtins.property
     def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
         """The physical disks or the pool under the device. Empty if unknown."""
@@ -1053,10 +1056,11 @@ class DeviceInfo(_message.Message):
         disks: _abc.Iterable[Global___DiskSet] | None = ...,
         rotating: _builtins.bool = ...,
         trash_bytes: _builtins.int = ...,
+        dead_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "fragments", b"fragments", "free_bytes", b"free_bytes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "disks", b"disks", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "rotating", b"rotating", "state", b"state", "total_bytes", b"total_bytes", "trash_bytes", b"trash_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "dead_bytes", b"dead_bytes", "disks", b"disks", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "rotating", b"rotating", "state", b"state", "total_bytes", b"total_bytes", "trash_bytes", b"trash_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fragments: _TypeAlias = _typing.Literal["fragments"]  # noqa: Y015
     _WhichOneofArgType__fragments: _TypeAlias = _typing.Literal["_fragments", b"_fragments"]  # noqa: Y015

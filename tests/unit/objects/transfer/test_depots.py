@@ -14,7 +14,7 @@ import pytest
 
 from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, Corrupt, Unavailable
-from dwd.base.ids import GroupId, NodeId
+from dwd.base.ids import BlockId, GroupId, NodeId, stamp_from_unix_ms
 from dwd.base.policy import Policy
 from dwd.base.units import DAY_MS
 from dwd.base.writers import Writer
@@ -31,9 +31,9 @@ from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ReplaceBlock, ShardCommand
 from dwd.meta.core.shard.queries import BlockPage
-from dwd.meta.core.shard.trash.commands import ListTrash
+from dwd.meta.core.shard.trash.commands import DropTrash, ListTrash
 from dwd.meta.jobs.kinds import JobPlan
-from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.buckets import is_owned_by_deleted_bucket, list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules
@@ -455,3 +455,17 @@ async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket
     await tiered.settle()
     assert await get(tiered, "k") == DATA
     assert (len(uploaded), len(await tiered.keys_there())) == (1, 2)
+
+
+async def test_former_member_of_a_bundle_is_not_uploaded_with_the_key_of_a_later_bucket(tiered: TierNode) -> None:
+    service, meta = tiered.service, tiered.node.meta
+    await put(tiered, "k")
+    (owned,) = (await meta.read_group(SHARD, BlockPage(first=0, last=0xFFFF, limit=9), deadline=soon())).blocks
+    await service.delete(ADMIN, "bkt", "k", deadline=soon())
+    await service.delete_bucket(ADMIN, "bkt", deadline=soon())
+    await service.create_bucket(ADMIN, "bkt", deadline=soon())
+    encoded_again = replace(owned.stored, block=BlockId(stamp_from_unix_ms(CLOCK.unix_ms() + 9).to_bytes(8) + bytes(8)))
+    member = replace(owned, stored=encoded_again, original=BlockId(b"\xff" + bytes(15)), storage_class="GLACIER")
+    assert is_owned_by_deleted_bucket(meta.view, member)
+    await Trash(meta, CLOCK).purge(DropTrash(bucket="bkt"))
+    assert not is_owned_by_deleted_bucket(meta.view, member)

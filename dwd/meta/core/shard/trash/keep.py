@@ -6,6 +6,7 @@ changelog each delete it only if the other does not use it.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.ids import BlockId
 from dwd.base.sql_text import placeholders
@@ -17,12 +18,13 @@ from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, DeleteVersion
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.trash import schema, thinning
 from dwd.meta.core.shard.trash.commands import Cause
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 ROW_BYTES = 256
 """About what an entry takes in the database besides its key, headers and data."""
 COPIES_MAX = 64
 """Data with more references than this never counts as space that the trash can free."""
+WEIGHED_PARTS_MAX, WEIGHED_BLOCKS_MAX = 16, 64
 _CONTENT = "size, inline_id, inline_bytes, blocks, manifest, headers, etag, checksum, part_count, sealing, changed"
 _STATES = f"(SELECT count(*) FROM (SELECT is_null {schema.NEWEST_OF_KEY}) WHERE is_null)"
 _OF_OBJECTS = f"SELECT {_STATES}, modified, {_CONTENT}, 1, 0, 0, 0, 0 FROM objects WHERE bucket = ?1 AND key = ?2"
@@ -56,7 +58,7 @@ def keep_version(
     if inline_id == at.index:  # this very command wrote it, and may need the ID again
         return False
     first = find_first_block(shard, named, manifest)
-    is_shared, block_bytes = _weigh(shard, first, manifest, size) if first else (False, 0)
+    is_shared, block_bytes = _weigh(shard, first, named, manifest, size) if first else (False, 0)
     shared = first if is_shared or shard.history.covers(bucket, key, NULL_VERSION) else None
     meta_bytes = ROW_BYTES + 2 * len(key) + len(headers) + max(inline_bytes, 0)
     cause, remover = _identify_removal(trash.command, cause, by)
@@ -84,14 +86,16 @@ def _identify_removal(command: object, cause: Cause, by: bytes) -> tuple[Cause, 
     return cause, read_writer(by)
 
 
-def _weigh(shard: Shard, first: BlockId, manifest: int | None, size: int) -> tuple[bool, int]:
-    """Returns whether the data is shared, and the bytes that only the trash will hold, judged by the first block."""
+def _weigh(shard: Shard, first: BlockId, named: bytes | None, manifest: int | None, size: int) -> tuple[bool, int]:
+    """Returns whether the first block is shared, and the bytes that only the trash will hold."""
     tx = shard.tx
     if member := members.find(tx, first):
         refs, stored = member.refs, member.member.length
     elif row := blocks.find_by_original_id(tx, first):
         profile, length, plain = row[1], row[2], row[7] or row[2]
         refs, stored = row[blocks.REFS], 0 if is_remote_tier_profile(profile) else size * length // plain
+        if size > plain and has_version(tx, gates.TRASH_WEIGHTS):
+            stored = _weigh_blocks(shard, named, manifest, size, refs)
     else:  # another shard owns it
         return True, 0
     if manifest is not None:
@@ -100,3 +104,15 @@ def _weigh(shard: Shard, first: BlockId, manifest: int | None, size: int) -> tup
         return False, stored
     is_last = refs <= COPIES_MAX and tx.row("SELECT count(*) FROM trash WHERE shared = ?", (first,)) == (refs - 1,)
     return True, stored if is_last else 0
+
+
+def _weigh_blocks(shard: Shard, named: bytes | None, manifest: int | None, size: int, refs: int) -> int:
+    """Returns the bytes on devices of the blocks with at most `refs` references, from an evenly spaced sample."""
+    if manifest is None:
+        names = extents.decode_block_ids(named or b"")
+    else:
+        names = list(drain.iter_manifest_blocks(shard, manifest, parts_max=WEIGHED_PARTS_MAX))
+    sample = names[:: 1 + len(names) // WEIGHED_BLOCKS_MAX]
+    rows = [row for name in sample if (row := blocks.find_by_original_id(shard.tx, name))]
+    own = [row for row in rows if row[blocks.REFS] <= refs and not is_remote_tier_profile(row[1])]
+    return int(size * sum(row[2] for row in own) // sum(row[7] or row[2] for row in rows))

@@ -1,0 +1,201 @@
+"""Seeded stores on small real disks, in which one owner churns and a neighbour takes space.
+
+`status` must be right about free space, no useless entry may go, and a quiet owner must get everything back.
+"""
+
+from __future__ import annotations
+
+import os
+import random  # noqa: TID251 - seeded
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+
+from dwd.base.units import KIB, MIB
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
+
+pytestmark = [pytest.mark.campaign, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount disks")]
+
+FIRST, _, LAST = os.environ.get("TRASH_SEEDS", "0-1").partition("-")
+DEVICE_BYTES, METADATA_BYTES = 192 * MIB, 512 * MIB
+LOW_METADATA_BYTES = 100 * MIB
+"""Free space with which the metadata disk counts as low, and still accepts writes."""
+ACCIDENT_FILES, RENAMED_FILES, RESIDENT_FILES = 24, 6, 100
+FILL_BYTES = 2 * MIB
+WRITE_SECONDS = 180.0
+
+
+class Site:
+    def __init__(self, root: Path, stack: ExitStack, nodes: int, seed: int) -> None:
+        self.rng, self.cluster = random.Random(f"{nodes} {seed}"), Cluster(root, nodes)
+        for name in (f"n{number + 1}" for number in range(nodes)):
+            for path, size in ((self.cluster.data(name), METADATA_BYTES), (self.cluster.device(name), DEVICE_BYTES)):
+                path.mkdir(parents=True)
+                subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size},mode=700", "tmpfs", path], check=True)
+                stack.callback(subprocess.run, ["umount", "--lazy", path], check=True)
+        self.cluster.options = ("--devices", "1", "--shards", str(self.rng.choice((1, 2))))
+        stack.callback(self.cluster.down)
+        self.cluster.up()
+        self.ask("wait", "cluster=healthy", "layout=ready", "--timeout", "120s")
+        self.capacity = until("the capacity is known", lambda: self.ask("status")["usable_capacity"])["free_bytes"]
+        self.pool = stack.enter_context(ThreadPoolExecutor(12))
+
+    def ask(self, *arguments: str) -> Any:
+        return self.cluster.dwctl(*arguments).exits(0, *([1, 3] if arguments == ("status",) else [])).json
+
+    def connect(self, *, read_seconds: float = 60.0, **keys: str) -> Any:
+        settings = self.cluster.document["s3"]
+        return client_at(settings | keys, settings["endpoint"], read_seconds=read_seconds)
+
+    def create_bucket(self, name: str, owner: str, *options: str) -> None:
+        self.cluster.dwctl("user", "create", owner)
+        self.ask("bucket", "create", name, "--owner", owner, *options)
+
+    def count_entries(self, bucket: str) -> int:
+        return len(self.cluster.dwctl("trash", "list", bucket).good().out.splitlines())
+
+    def list_alerts(self, rule: str) -> list[Any]:
+        return [alert for alert in self.ask("alert", "list")["alerts"] if alert["rule"] == rule]
+
+    def wait_for_rounds(self, worker: str) -> None:
+        def count_runs() -> int:
+            return min(int(row["runs"]) for row in self.ask("worker", "list")["workers"] if row["name"] == worker)
+
+        runs = count_runs()
+        until(f"{worker} has run", lambda: count_runs() > runs + 1)
+
+    def draw_large(self) -> bytes:
+        noise, zeros = self.rng.randbytes(self.rng.randint(2 * MIB, 6 * MIB)), bytes(4 * MIB)
+        return self.rng.choice((noise, zeros + noise, noise[: 4 * MIB] + zeros))
+
+
+def put(s3: Any, bucket: str, key: str, body: bytes) -> None:
+    """Repeats a refused write, as clients do. A refusal that lasts fails the test."""
+
+    def attempt() -> bool:
+        with suppress(ClientError):
+            return bool(s3.put_object(Bucket=bucket, Key=key, Body=body))
+        return False
+
+    until(f"{bucket}/{key} is accepted", attempt, seconds=WRITE_SECONDS)
+
+
+def rename(s3: Any, bucket: str, key: str) -> str:
+    s3.copy_object(Bucket=bucket, Key=f"{key}.new", CopySource=f"{bucket}/{key}")
+    s3.delete_object(Bucket=bucket, Key=key)
+    return f"{key}.new"
+
+
+def have_accident(site: Site, s3: Any) -> dict[str, bytes]:
+    """Fills and empties the bucket of a quiet owner. Returns what it held."""
+    site.create_bucket("quiet", "quiet")
+    is_versioned = site.rng.random() < 0.5
+    if is_versioned:
+        s3.put_bucket_versioning(Bucket="quiet", VersioningConfiguration={"Status": "Enabled"})
+    files = {f"file{n}": site.rng.randbytes(site.rng.choice((1, 20, 100)) * KIB) for n in range(ACCIDENT_FILES)}
+    list(site.pool.map(lambda key: put(s3, "quiet", key, files[key]), files))
+    if is_versioned:  # a marker keeps nothing in the trash
+        version = s3.put_object(Bucket="quiet", Key="draft", Body=site.rng.randbytes(100 * KIB))["VersionId"]
+        s3.delete_object(Bucket="quiet", Key="draft", VersionId=version)
+    site.wait_for_rounds("trash.emptied")
+    list(site.pool.map(lambda key: s3.delete_object(Bucket="quiet", Key=key), files))
+    return files
+
+
+def leave_useless_entries(site: Site, s3: Any) -> None:
+    """Makes entries that hold no space on the devices: those of renamed files, and of files inside their rows."""
+    site.create_bucket("moved", "mover")
+    for number in range(RENAMED_FILES):
+        put(s3, "moved", str(number), site.rng.randbytes(site.rng.choice((KIB, 200 * KIB, 1_500 * KIB))))
+        rename(s3, "moved", str(number))
+
+
+def churn(site: Site, s3: Any, bucket: str, target_bytes: float) -> None:
+    """Writes, copies, renames and deletes, and keeps a few files."""
+    rng, written = site.rng, 0
+    while written < target_bytes:
+        is_small, prefix = rng.random() < 0.2, rng.randbytes(4).hex()
+        bodies = [rng.randbytes(rng.randint(20, 300) * KIB) for _ in range(24)] if is_small else [site.draw_large()]
+        files = {f"{prefix}/{number}": body for number, body in enumerate(bodies)}
+        list(site.pool.map(lambda file: put(s3, bucket, *file), files.items()))
+        written += sum(len(body.strip(b"\0")) for body in bodies)
+        for key in files:
+            keys = [rename(s3, bucket, key) if rng.random() < 0.2 else key]
+            if rng.random() < 0.2:
+                keys.append(f"{key}.copy")
+                s3.copy_object(Bucket=bucket, Key=keys[1], CopySource=f"{bucket}/{keys[0]}")
+            for doomed in keys[rng.random() < (0.3 if is_small else 0.05) :]:
+                s3.delete_object(Bucket=bucket, Key=doomed)
+
+
+def take_space(site: Site, path: Path, size: int) -> None:
+    """Plays another program, whose file stays until the trash has looked at the disk."""
+    with (path / "neighbour").open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, size)
+    site.wait_for_rounds("trash.space")
+    (path / "neighbour").unlink()
+
+
+def check_free_space(site: Site, s3: Any) -> None:
+    """Writes nine tenths of what `status` calls free, and then checks that there is no more than another fifth."""
+    site.wait_for_rounds("trash.space")
+    promised, body = site.ask("status")["usable_capacity"]["free_bytes"], site.rng.randbytes(FILL_BYTES)
+    site.create_bucket("fill", "filler")
+    count = int(0.9 * promised) // FILL_BYTES
+    for number in range(count):
+        put(s3, "fill", str(number), body)
+    impatient = site.connect(read_seconds=4)
+    with suppress(ClientError, BotoCoreError):
+        while impatient.put_object(Bucket="fill", Key=str(count), Body=body):
+            count += 1
+    print(f"{promised // MIB} MiB were promised, and at least {count * FILL_BYTES // MIB} MiB written")  # noqa: T201 - the figures of a run
+    assert (count - 1) * FILL_BYTES <= 1.1 * promised
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as opened:
+        yield opened
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
+def test_trash_gives_way_fairly_and_only_where_it_helps(
+    tmp_path: Path, stack: ExitStack, seed: int, nodes: int
+) -> None:
+    site = Site(tmp_path / "cluster", stack, nodes, seed)
+    rng, s3, victim = site.rng, site.connect(), site.rng.choice(site.cluster.names)
+    leave_useless_entries(site, s3)
+    files = have_accident(site, s3)
+    kept = {bucket: site.count_entries(bucket) for bucket in ("quiet", "moved")}
+    metadata, device = site.cluster.data(victim), site.cluster.device(victim)
+    take_space(site, metadata, shutil.disk_usage(metadata).free - LOW_METADATA_BYTES)
+
+    buckets = [f"busy{number}" for number in range(rng.randint(1, 2))]
+    for bucket in buckets:
+        site.create_bucket(bucket, rng.choice(("ann", "bob")), *rng.choice(((), ("--compression", "zstd"))))
+        list(site.pool.map(lambda number, name=bucket: put(s3, name, str(number), b"stays"), range(RESIDENT_FILES)))
+        churn(site, s3, bucket, 1.1 * site.capacity / len(buckets))
+    take_space(site, device, int(rng.uniform(0.1, 0.5) * shutil.disk_usage(device).free) + 1)
+    assert {bucket: site.count_entries(bucket) for bucket in kept} == kept
+    status = site.ask("status")
+    held = sum(int(row["trash_bytes"]) for row in status["devices"])
+    assert held > 0.1 * nodes * DEVICE_BYTES, "far more was dropped than was needed"
+
+    until("the loss is reported", lambda: site.list_alerts("TrashShrinking"))
+    assert all(any(name in alert["summary"] for name in buckets) for alert in site.list_alerts("TrashShrinking"))
+    (alert,) = until("the accident is reported", lambda: site.list_alerts("BucketEmptied"))
+    site.cluster.dwctl(*shlex.split(alert["command"])[1:], "--yes").good()
+    assert {key: s3.get_object(Bucket="quiet", Key=key)["Body"].read() for key in files} == files
+
+    check_free_space(site, s3)
+    assert site.count_entries("moved") == kept["moved"]
