@@ -5,6 +5,10 @@ accepting one could undo a deletion. A newly joined region has no horizon, and m
 initial copy of the data. But an outdated region may also offer it old versions that were deleted elsewhere. The new
 region cannot tell the two kinds apart, so it accepts an old version only if no other region would reject it.
 
+An offer can also be overtaken: the sender acknowledges an old tombstone, which is then collected at once, while its
+earlier offer of the version is still under way. A version from before the horizon is therefore accepted only once its
+sender has confirmed that it still has that write.
+
 Hazard: regions that were removed or forcibly failed over are not asked. A version that only they have deleted can
 therefore reappear. If their answer were required, a new region could never be filled to replace a lost one.
 """
@@ -16,7 +20,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, Unavailable
+from dwd.base.crdt.register import NO_DOT
+from dwd.base.errors import Conflict, DeadlineExceeded, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_ms
 from dwd.base.regions import Region, RegionState
@@ -57,6 +62,8 @@ class Doubt:
 
     slot: Slot
     vouched: Stamp
+    offered: Stamp = NO_DOT
+    """If set, the question is instead whether the region, which has offered this write, no longer has it."""
 
 
 @frozen
@@ -87,15 +94,40 @@ class HorizonCheck:
     ) -> dict[Slot, Acknowledgement]:
         """Returns a rejection for each `new` version that must not be accepted. Recent versions need no remote call."""
         view, old_unix_ms = self._meta.view, self._clock.unix_ms() - DOUBT_MS
-        old = (item for item in new if item.content is not None and stamp_ms(item.vouched) < old_unix_ms)
+        whole = [item for item in new if item.content is not None]
+        rejections = await self._reject_overtaken(sender, offer, whole)
+        old = (item for item in whole if stamp_ms(item.vouched) < old_unix_ms)
         doubts = tuple(Doubt(slot=version.slot, vouched=version.vouched) for version in old)
         if not doubts or (federation := view.federation()) is None:
-            return {}
+            return rejections
         request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=doubts)
         peers = filter(view.replication(offer.bucket).is_full_replica, federation.peers())
-        return await _collect_rejections(
+        return rejections | await _collect_rejections(
             self._links, [peer for peer in peers if peer.number != sender.number], request, self._new_deadline()
         )
+
+    async def _reject_overtaken(
+        self, sender: Region, offer: Offer, new: Iterable[Offered]
+    ) -> dict[Slot, Acknowledgement]:
+        """Call it after finding that these versions have no entry. Their tombstones were then acknowledged earlier."""
+        old_unix_ms, by_group = self._clock.unix_ms() - DOUBT_MS, defaultdict[GroupId, list[Offered]](list)
+        for item in new:
+            if stamp_ms(item.register.client_dot) < old_unix_ms:
+                by_group[self._meta.view.group_of(offer.bucket, item.slot.key)].append(item)
+        doubts: list[Doubt] = []
+        for group, items in by_group.items():
+            query = FindEntries(bucket=offer.bucket, slots=(items[0].slot,))
+            horizon = (await self._meta.read_group(group, query, deadline=self._new_deadline())).horizon
+            passing = (item for item in items if item.register.client_dot < horizon <= item.vouched)
+            doubts += [Doubt(slot=item.slot, vouched=item.vouched, offered=item.register.dot) for item in passing]
+        if not doubts:
+            return {}
+        request = AskAboutDoubts(bucket=offer.bucket, identity=offer.identity, doubts=tuple(doubts))
+        try:
+            gone = (await self._links.ask(sender, request, deadline=self._new_deadline())).slots
+        except (Unavailable, DeadlineExceeded) as error:
+            return {doubt.slot: error_to_ack(_make_unconfirmed_error(sender, error)) for doubt in doubts}
+        return dict.fromkeys(gone, error_to_ack(Unavailable("objects.changed_meanwhile", "the offer is outdated")))
 
     async def _report_maybe_deleted(self, asking: Region, request: AskAboutDoubts) -> DoubtsAnswer:
         view, bucket = self._meta.view, request.bucket
@@ -109,8 +141,11 @@ class HorizonCheck:
         for group, doubts in by_group.items():
             query = FindEntries(bucket=bucket, slots=tuple(doubt.slot for doubt in doubts))
             answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
-            known = {entry.slot for entry in answer.entries}
-            slots += [doubt.slot for doubt in doubts if doubt.slot not in known and doubt.vouched < answer.horizon]
+            known = {entry.slot: entry.register.dot for entry in answer.entries}
+            for doubt in doubts:
+                is_forgotten = doubt.slot not in known and doubt.vouched < answer.horizon
+                if known.get(doubt.slot) != doubt.offered if doubt.offered else is_forgotten:
+                    slots.append(doubt.slot)
         return DoubtsAnswer(slots=tuple(slots))
 
     def _new_deadline(self) -> float:

@@ -26,6 +26,13 @@ def leap(sites: Sequence[Site], ms: int) -> None:
         site.clock.leapt_ms += ms
 
 
+async def _note_uptime(site: Site) -> None:
+    watermarks = site.regions._watermarks
+    with suppress(Unavailable, DeadlineExceeded):
+        for peer in watermarks._peers():
+            await watermarks.record_uptime(peer)
+
+
 async def amend(site: Site, name: str, change: Callable[[Region], Region]) -> None:
     """Has the site propose a change of the named region, which may find no majority."""
 
@@ -87,7 +94,11 @@ class Nemesis:
         one.clock.skew_ms, other.clock.skew_ms = self._rng.below(SKEW_MS_MAX + 1), -self._rng.below(SKEW_MS_MAX + 1)
 
     def week(self, _one: Site, _other: Site) -> None:
+        """A region that runs for a week notes that many times. Without the note, its last writes would look unsent."""
         leap(self.sites, 8 * DAY_MS)
+        for site in self.sites:
+            if site.up:
+                site.spawn(_note_uptime(site))
 
     def crash(self, one: Site, _other: Site) -> None:
         if one.up:

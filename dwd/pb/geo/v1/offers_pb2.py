@@ -26,33 +26,33 @@ from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/geo/v1/offers.proto\x12\ndwd.geo.v1\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"9\n\x05\x44oubt\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0f\n\x07vouched\x18\x02 \x01(\x03\"0\n\x0c\x44oubtsAnswer\x12 \n\x05slots\x18\x01 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\"U\n\x0e\x41skAboutDoubts\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12!\n\x06\x64oubts\x18\x03 \x03(\x0b\x32\x11.dwd.geo.v1.Doubt\"k\n\x05Piece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x14\n\x0cwire_packing\x18\x02 \x01(\x03\x12\x0e\n\x06length\x18\x03 \x01(\x03\x12\x0e\n\x06\x63rc32c\x18\x04 \x01(\x03\x12\r\n\x05plain\x18\x05 \x01(\x03\x12\x0f\n\x07packing\x18\x06 \x01(\x03\"\xa0\x02\n\x07Offered\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\'\n\x08register\x18\x02 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12\x0f\n\x07vouched\x18\x03 \x01(\x03\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12!\n\x06inline\x18\x05 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12 \n\x05\x62lock\x18\x06 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\x10\n\x08left_out\x18\n \x01(\x08\x12\x1b\n\x13without_replacement\x18\x0b \x01(\x08\x12\x1f\n\x17replacement_overwritten\x18\x0c \x01(\x08\"r\n\x0f\x41\x63knowledgement\x12(\n\treception\x18\x01 \x01(\x0e\x32\x15.dwd.geo.v1.Reception\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x15\n\raccepts_early\x18\x04 \x01(\x08\"D\n\x0bOfferAnswer\x12\x35\n\x10\x61\x63knowledgements\x18\x01 \x03(\x0b\x32\x1b.dwd.geo.v1.Acknowledgement\"P\n\x05Offer\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12%\n\x08versions\x18\x03 \x03(\x0b\x32\x13.dwd.geo.v1.Offered\"\xd0\x01\n\nOfferPiece\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x04 \x01(\x03\x12\x15\n\rstorage_class\x18\x05 \x01(\t\x12\x0c\n\x04part\x18\x06 \x01(\x03\x12\x0e\n\x06within\x18\x07 \x01(\x03\x12\x0c\n\x04salt\x18\x08 \x01(\x0c\x12 \n\x05piece\x18\t \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\r\n\x05\x65\x61rly\x18\n \x01(\x08\"\xb3\x01\n\tSendBlock\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\x03\x12(\n\x06placed\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.PlacedBlock\x12\"\n\x05whole\x18\x05 \x01(\x0b\x32\x13.dwd.geo.v1.Offered\x12&\n\x06staged\x18\x06 \x01(\x0b\x32\x16.dwd.geo.v1.OfferPiece*e\n\tReception\x12\x13\n\x0fRECEPTION_TAKEN\x10\x00\x12\x14\n\x10RECEPTION_WANTED\x10\x01\x12\x16\n\x12RECEPTION_DEFERRED\x10\x02\x12\x15\n\x11RECEPTION_REFUSED\x10\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/geo/v1/offers.proto\x12\ndwd.geo.v1\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"J\n\x05\x44oubt\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0f\n\x07vouched\x18\x02 \x01(\x03\x12\x0f\n\x07offered\x18\x03 \x01(\x03\"0\n\x0c\x44oubtsAnswer\x12 \n\x05slots\x18\x01 \x03(\x0b\x32\x11.dwd.meta.v1.Slot\"U\n\x0e\x41skAboutDoubts\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12!\n\x06\x64oubts\x18\x03 \x03(\x0b\x32\x11.dwd.geo.v1.Doubt\"k\n\x05Piece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x14\n\x0cwire_packing\x18\x02 \x01(\x03\x12\x0e\n\x06length\x18\x03 \x01(\x03\x12\x0e\n\x06\x63rc32c\x18\x04 \x01(\x03\x12\r\n\x05plain\x18\x05 \x01(\x03\x12\x0f\n\x07packing\x18\x06 \x01(\x03\"\xa0\x02\n\x07Offered\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\'\n\x08register\x18\x02 \x01(\x0b\x32\x15.dwd.meta.v1.Register\x12\x0f\n\x07vouched\x18\x03 \x01(\x03\x12%\n\x07\x63ontent\x18\x04 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12!\n\x06inline\x18\x05 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12 \n\x05\x62lock\x18\x06 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\x10\n\x08left_out\x18\n \x01(\x08\x12\x1b\n\x13without_replacement\x18\x0b \x01(\x08\x12\x1f\n\x17replacement_overwritten\x18\x0c \x01(\x08\"r\n\x0f\x41\x63knowledgement\x12(\n\treception\x18\x01 \x01(\x0e\x32\x15.dwd.geo.v1.Reception\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x15\n\raccepts_early\x18\x04 \x01(\x08\"D\n\x0bOfferAnswer\x12\x35\n\x10\x61\x63knowledgements\x18\x01 \x03(\x0b\x32\x1b.dwd.geo.v1.Acknowledgement\"P\n\x05Offer\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12%\n\x08versions\x18\x03 \x03(\x0b\x32\x13.dwd.geo.v1.Offered\"\xd0\x01\n\nOfferPiece\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x04 \x01(\x03\x12\x15\n\rstorage_class\x18\x05 \x01(\t\x12\x0c\n\x04part\x18\x06 \x01(\x03\x12\x0e\n\x06within\x18\x07 \x01(\x03\x12\x0c\n\x04salt\x18\x08 \x01(\x0c\x12 \n\x05piece\x18\t \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\r\n\x05\x65\x61rly\x18\n \x01(\x08\"\xb3\x01\n\tSendBlock\x12\x0e\n\x06region\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x10\n\x08identity\x18\x03 \x01(\x03\x12(\n\x06placed\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.PlacedBlock\x12\"\n\x05whole\x18\x05 \x01(\x0b\x32\x13.dwd.geo.v1.Offered\x12&\n\x06staged\x18\x06 \x01(\x0b\x32\x16.dwd.geo.v1.OfferPiece*e\n\tReception\x12\x13\n\x0fRECEPTION_TAKEN\x10\x00\x12\x14\n\x10RECEPTION_WANTED\x10\x01\x12\x16\n\x12RECEPTION_DEFERRED\x10\x02\x12\x15\n\x11RECEPTION_REFUSED\x10\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.geo.v1.offers_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_RECEPTION']._serialized_start=1347
-  _globals['_RECEPTION']._serialized_end=1448
+  _globals['_RECEPTION']._serialized_start=1364
+  _globals['_RECEPTION']._serialized_end=1465
   _globals['_DOUBT']._serialized_start=90
-  _globals['_DOUBT']._serialized_end=147
-  _globals['_DOUBTSANSWER']._serialized_start=149
-  _globals['_DOUBTSANSWER']._serialized_end=197
-  _globals['_ASKABOUTDOUBTS']._serialized_start=199
-  _globals['_ASKABOUTDOUBTS']._serialized_end=284
-  _globals['_PIECE']._serialized_start=286
-  _globals['_PIECE']._serialized_end=393
-  _globals['_OFFERED']._serialized_start=396
-  _globals['_OFFERED']._serialized_end=684
-  _globals['_ACKNOWLEDGEMENT']._serialized_start=686
-  _globals['_ACKNOWLEDGEMENT']._serialized_end=800
-  _globals['_OFFERANSWER']._serialized_start=802
-  _globals['_OFFERANSWER']._serialized_end=870
-  _globals['_OFFER']._serialized_start=872
-  _globals['_OFFER']._serialized_end=952
-  _globals['_OFFERPIECE']._serialized_start=955
-  _globals['_OFFERPIECE']._serialized_end=1163
-  _globals['_SENDBLOCK']._serialized_start=1166
-  _globals['_SENDBLOCK']._serialized_end=1345
+  _globals['_DOUBT']._serialized_end=164
+  _globals['_DOUBTSANSWER']._serialized_start=166
+  _globals['_DOUBTSANSWER']._serialized_end=214
+  _globals['_ASKABOUTDOUBTS']._serialized_start=216
+  _globals['_ASKABOUTDOUBTS']._serialized_end=301
+  _globals['_PIECE']._serialized_start=303
+  _globals['_PIECE']._serialized_end=410
+  _globals['_OFFERED']._serialized_start=413
+  _globals['_OFFERED']._serialized_end=701
+  _globals['_ACKNOWLEDGEMENT']._serialized_start=703
+  _globals['_ACKNOWLEDGEMENT']._serialized_end=817
+  _globals['_OFFERANSWER']._serialized_start=819
+  _globals['_OFFERANSWER']._serialized_end=887
+  _globals['_OFFER']._serialized_start=889
+  _globals['_OFFER']._serialized_end=969
+  _globals['_OFFERPIECE']._serialized_start=972
+  _globals['_OFFERPIECE']._serialized_end=1180
+  _globals['_SENDBLOCK']._serialized_start=1183
+  _globals['_SENDBLOCK']._serialized_end=1362
 # @@protoc_insertion_point(module_scope)

@@ -46,7 +46,9 @@ class Doubt(_message.Message):
 
     SLOT_FIELD_NUMBER: _builtins.int
     VOUCHED_FIELD_NUMBER: _builtins.int
+    OFFERED_FIELD_NUMBER: _builtins.int
     vouched: _builtins.int
+    offered: _builtins.int
     @_builtins.property
     def slot(self) -> _shared_pb2.Slot: ...
     def __init__(
@@ -54,10 +56,11 @@ class Doubt(_message.Message):
         *,
         slot: _shared_pb2.Slot | None = ...,
         vouched: _builtins.int = ...,
+        offered: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["slot", b"slot", "vouched", b"vouched"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["offered", b"offered", "slot", b"slot", "vouched", b"vouched"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
