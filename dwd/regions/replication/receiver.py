@@ -18,15 +18,19 @@ from dwd.base.crdt.register import Register, merge, needs_content
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import GroupId
 from dwd.base.regions import Region
-from dwd.base.versions import is_hidden_version
+from dwd.base.versions import UNLOCKED, is_hidden_version
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, StageRemote
+from dwd.meta.core.shard.replication.merge import make_locked_error
 from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
+from dwd.meta.core.stored_texts import reword_error
+from dwd.objects.class_retention import retention_classes, with_class_lock
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_take_effect
@@ -204,6 +208,7 @@ class Receiver:
             return TAKEN
         if await replacements.must_await_replacement(self._meta, row.name, one, sender.number, deadline=deadline):
             return WANTED
+        await self._require_class_deletable(row, one, here, deadline)
         key, content, inline, piece, storage_class = one.slot.key, None, None, None, ""
         same_as, wanted = 0, WANTED
         if needs_content(here, one.register):
@@ -240,6 +245,23 @@ class Receiver:
             room=await self._context.quotas.compute_shard_limit(row, key, replica=True, deadline=deadline),
         )
         return TAKEN if await self._merge(sender, row, command, piece, deadline) else wanted
+
+    async def _require_class_deletable(
+        self, row: BucketRow, change: Offered, here: Register | None, deadline: float
+    ) -> None:
+        """Raises PermissionDenied objects.locked for a deletion that a data class forbids. The sender may not know.
+
+        The shard checks only the version's own lock. It refuses the merge if the classes change after this check.
+        """
+        if not change.register.deleted or here is None or here.deleted:
+            return
+        classes, slot = retention_classes(self._meta.view, row), change.slot
+        if classes.has_retention_or_hold and not is_hidden_version(slot.name):
+            query = HeadObject(bucket=row.name, key=slot.key, version=slot.name)
+            if (version := (await self._meta.read(query, deadline=deadline)).object) is not None:
+                lock = with_class_lock(classes, replace(version, lock=UNLOCKED)).lock
+                if lock.forbids_deletion(self._context.clock.unix_ms()):
+                    raise reword_error(make_locked_error())
 
     async def _merge(
         self, sender: Region, row: BucketRow, command: MergeRemote, piece: Piece | None, deadline: float

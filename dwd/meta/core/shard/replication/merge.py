@@ -90,6 +90,14 @@ def make_maybe_deleted_error() -> Conflict:
     )
 
 
+def make_locked_error() -> PermissionDenied:
+    return PermissionDenied(
+        "objects.locked",
+        "the version was deleted in one region and is locked in another",
+        hint="it goes there too once its retention and legal hold are over",
+    )
+
+
 def _validate_merge(shard: Shard, command: MergeRemote, at: At) -> Stamp:
     """Validates the command, and returns the timestamp of the bucket's newest garbage-collected tombstone."""
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
@@ -197,8 +205,4 @@ def _require_unlocked(found: versions.Version, here: Register, there: Register, 
         or version_notes.compliance_until(here.notes) > now
     )
     if binding or (found.lock.forbids_deletion(now) and not known):
-        raise PermissionDenied(
-            "objects.locked",
-            "the version was deleted in one region and is locked in another",
-            hint="it goes there too once its retention and legal hold are over",
-        )
+        raise make_locked_error()
