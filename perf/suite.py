@@ -29,6 +29,7 @@ QUICK = {
     "dev_up": "--nodes 6",
     "idle": "--quick",
     "workers": "--seconds 2 --rounds 1",
+    "conditional": "--quick",
     "cores": "--quick",
     "fairness": "--seconds 5",
     "hard_disks": "--seconds 2",

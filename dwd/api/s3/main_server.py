@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from dwd.api.s3.body import BodySource
@@ -23,6 +25,10 @@ class MainServer(Protocol):
         """Returns whether the main server must handle the request. This is called before authentication."""
         ...
 
+    def decides_conditions(self) -> bool:
+        """Returns whether the main server must handle conditional writes, because other regions may race with them."""
+        ...
+
     def suspects(self, request: Request) -> bool:
         """Returns whether intrusion detection suspects the caller or its network.
 
@@ -37,6 +43,39 @@ class MainServer(Protocol):
     async def keep_rate(self, caller: str) -> None:
         """Enforces the caller's rate limit through `S3Server.keep_rate` on the main server."""
         ...
+
+
+class ReplayableBody:
+    """A `BodySource` that keeps what is read, so that a worker can still forward the request after parsing it."""
+
+    def __init__(self, source: BodySource, forward: Callable[[BodySource], Awaitable[Reply]]) -> None:
+        self._source, self._forward = source, forward
+        self._pieces = deque[bytes]()
+        self._is_replaying = False
+
+    @property
+    def ready(self) -> bool:
+        return self._source.ready
+
+    async def read(self) -> bytes:
+        if self._is_replaying:
+            return self._pieces.popleft() if self._pieces else await self._source.read()
+        self._pieces.append(await self._source.read())
+        return self._pieces[-1]
+
+    async def forward(self) -> Reply:
+        """Has the main server execute the request from its start. Raises as `MainServer.carry_out` does."""
+        self._is_replaying = True
+        return await self._forward(self)
+
+
+def keep_for_forwarding(
+    main: MainServer, operation: Operation, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
+) -> BodySource:
+    """Returns a `ReplayableBody` if the body may have conditions that only the main server can have decided."""
+    if operation is not Operation.DELETE_OBJECTS or not main.decides_conditions():
+        return body
+    return ReplayableBody(body, lambda again: main.carry_out(target, headers, again, record))
 
 
 class OtherRegions(Protocol):

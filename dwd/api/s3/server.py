@@ -32,7 +32,7 @@ from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import handle_preflight, with_cors
 from dwd.api.s3.error_replies import build_overload_response, error_reply
 from dwd.api.s3.exchange import Exchange, LoadIam, LoadIssuer, Reply
-from dwd.api.s3.main_server import MainServer, OtherRegions
+from dwd.api.s3.main_server import MainServer, OtherRegions, keep_for_forwarding
 from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ADMIN_PREFIX, ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
 from dwd.api.s3.minio.headers import drop_empty_headers
@@ -334,6 +334,7 @@ class S3Server:
                 identity = await self._authenticator.authenticate(head, record.sender, request)
             if identity is None or self._main_server.suspects(request):
                 return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
+            body = keep_for_forwarding(self._main_server, operation, target, headers, body, record)
         try:
             return await run_request(
                 self._middleware, request, self._run_operation(head, operation, body, record, request, identity)

@@ -70,7 +70,7 @@ async def passing_all(instead: Handlers | None = None) -> AsyncIterator[Gateway]
         gateway() as daemon,
         Tasks("passed", log_if_bug) as passed,
         line_to({**ForwardedRequests(daemon.server, passed).handlers(), **(instead or {})}) as (line, tasks),
-        gateway(main_server=Forwarder(line, tasks, lambda *_: False)) as worker,
+        gateway(main_server=Forwarder(line, tasks, lambda *_: False, lambda: False)) as worker,
     ):
         assert (await daemon.call("PUT", "/bkt")).status == 200
         yield worker
@@ -196,7 +196,8 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
         assert plain(Operation.PUT_OBJECT)
         assert plain(headers={"if-none-match": '"etag"'})
         assert not plain(Operation.PUT_OBJECT, {"if-none-match": "*"})
-        assert not plain(Operation.DELETE_OBJECTS)
+        assert not plain(Operation.DELETE_OBJECT, {"x-amz-if-match-size": "1"})
+        assert plain(Operation.DELETE_OBJECTS)
         usual = view.replication(name)
         for question, answer in (
             ("replication", replace(usual, consistency=Consistency.QUORUM)),

@@ -16,6 +16,7 @@ from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condi
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.main_server import ReplayableBody
 from dwd.api.s3.minio.keys import normalize_key, require_unambiguous
 from dwd.api.s3.redirects import find_region_redirect
 from dwd.base.errors import DwError
@@ -69,6 +70,8 @@ async def handle_batch(exchange: Exchange) -> Reply:
     writes to the Raft log.
     """
     batch = await exchange.parse_body(parse_delete_batch, DOCUMENT_BYTES_MAX)
+    if isinstance(exchange.source, ReplayableBody) and any(item.etag or item.seen for item in batch.items):
+        return await exchange.source.forward()
     # Each key is authorized separately.
     await exchange.objects.bucket(exchange.caller, exchange.head.bucket, action=None, deadline=exchange.deadline())
     outcomes: list[Outcome | None] = [None] * len(batch.items)

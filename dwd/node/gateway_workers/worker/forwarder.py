@@ -32,7 +32,14 @@ from dwd.runtime.tasks import Tasks
 class Forwarder:
     """Sends requests and rate checks to the daemon. Implements `dwd.api.s3.main_server.MainServer`."""
 
-    def __init__(self, line: IpcClient, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
+    def __init__(
+        self,
+        line: IpcClient,
+        tasks: Tasks,
+        is_plain: Callable[[RequestHead, Operation], bool],
+        is_federated: Callable[[], bool],
+    ) -> None:
+        self._is_federated = is_federated
         self._line, self._tasks, self._is_plain = line, tasks, is_plain
         self._numbers = count()
         self._rate_checks = RateChecks(line, tasks)
@@ -46,6 +53,9 @@ class Forwarder:
         once its body has been read.
         """
         return (bool(self.suspected) and operation is Operation.POST_OBJECT) or not self._is_plain(head, operation)
+
+    def decides_conditions(self) -> bool:
+        return self._is_federated()
 
     def suspects(self, request: Request) -> bool:
         """Returns whether the request comes from a suspected caller or network."""

@@ -103,7 +103,7 @@ class Gateway:
         self._triage = Triage(self._meta.view, self._databases)
         self._listener_state = ListenerState(process.identity.node_id, self._meta.view.topology_or_none)
         self._tally = IncrementTracker()
-        self._forwarder = Forwarder(line, tasks, self._can_handle_locally)
+        self._forwarder = Forwarder(line, tasks, self._can_handle_locally, lambda: bool(self._meta.view.federation()))
         self._middleware = WorkerMiddleware(line, tasks, self._needs_daemon_check)
         self._accepting = self._leaving = False
         self._idle_heartbeats = 0

@@ -47,6 +47,9 @@ FREQUENT = frozenset(
 _CHECKED_LATE = frozenset({Operation.POST_OBJECT, Operation.DELETE_OBJECTS})
 """The operations whose caller or object keys are known only after the request body has been read."""
 _CONDITIONAL = frozenset({Operation.PUT_OBJECT, Operation.DELETE_OBJECT, Operation.COMPLETE_UPLOAD})
+_CONDITION_HEADERS = frozenset(
+    {"if-match", "if-none-match", "x-amz-if-match-last-modified-time", "x-amz-if-match-size"}
+)
 _READ_EFFECTS = frozenset({Effect.READ, Effect.LIST})
 
 
@@ -73,7 +76,7 @@ class Triage:
             federation = self._view.federation()
             if federation is not None and find_upload_region(head.query.get("uploadId", ""), federation):
                 return False
-            may_ask_others = HEADER in head.headers or _may_be_conditional_write(head, operation)
+            may_ask_others = HEADER in head.headers or _is_conditional_write(head, operation)
             return federation is None or (not may_ask_others and self._needs_no_other_region(federation, row))
         except DwError:
             return False
@@ -90,8 +93,8 @@ class Triage:
     require_complete = require_buckets = find
 
     async def cover(self, row: BucketRow, *_: object, **__: object) -> bool:
-        """Returns whether a restore into the bucket is running, or has stopped without finishing."""
-        return self._view.restore_targets().is_unfinished(row.name)
+        """Returns whether a restore may concern the bucket."""
+        return self._view.restore_targets().includes(row.name)
 
     async def unplaced(self, row: BucketRow, *_: object, **__: object) -> None:
         """Raises Unavailable if a restore into the bucket is running, or has stopped without finishing."""
@@ -122,7 +125,6 @@ _EXTENSIONS = (one for feature in FEATURES for one in feature.extensions)
 _GUARDS = [lazy.load_now(one.reference) for one in _EXTENSIONS if one.point is GUARDED_BUCKETS]
 
 
-def _may_be_conditional_write(head: RequestHead, operation: Operation) -> bool:
-    """Returns whether another region may have to decide the write. DeleteObjects has its conditions in the body."""
-    has_condition = "if-match" in head.headers or "if-none-match" in head.headers
-    return operation is Operation.DELETE_OBJECTS or (has_condition and operation in _CONDITIONAL)
+def _is_conditional_write(head: RequestHead, operation: Operation) -> bool:
+    """DeleteObjects has its conditions in the body, so its handler forwards it if it finds any."""
+    return operation in _CONDITIONAL and any(name in head.headers for name in _CONDITION_HEADERS)

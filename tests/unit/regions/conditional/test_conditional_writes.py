@@ -34,7 +34,7 @@ from dwd.regions.conflicts.worker import Resolver
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication.quorum import AskToCarry
 from dwd.runtime.worker import Progress
-from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.regions.failover import Run, charter, hold_objects
 from tests.support.regions.replication import configure, doors, refused, three, without
@@ -337,3 +337,25 @@ async def test_conditional_write_copies_no_object_that_the_regions_filter_exclud
         await outcome(us.put("secret/x", b"new", precondition=Precondition(if_match=(etag,)))) == "geo.bucket_elsewhere"
     )
     assert AskToCarry not in list_requests(world)
+
+
+async def test_a_store_of_one_region_reserves_nothing(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "witness", witness="witness") as alone:
+        eu, before = alone.sites[0], alone.sites[0].meta.position(SHARD)
+        await eu.put("plain", b"1")
+        plain = eu.meta.position(SHARD) - before
+        await eu.put("conditional", b"1", precondition=ABSENT)
+        assert (list_requests(alone), eu.meta.position(SHARD) - before) == ([], 2 * plain)
+
+
+@pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.ENABLED])
+async def test_writers_that_take_turns_need_one_round_trip_each(world: World, versioning: Versioning) -> None:
+    await use_versioning(world, versioning)
+    eu, us, _ = world.sites
+    condition = ABSENT
+    for turn, site in enumerate((us, eu, us, us, eu)):
+        world.wires.carried.clear()
+        written = await site.put("k", b"%d" % turn, precondition=condition)
+        assert list_requests(world) == [AskToReserve] * (site is us)
+        condition = Precondition(if_match=(written.etag,))
+        await world.converge()
