@@ -21,6 +21,7 @@ def _gate(version: int, description: str) -> int:
 # Series 2.0
 RESERVATIONS = _gate(23, "One region decides each conditional write.")
 SHARED_AUDIT_LEVELS = _gate(23, "The audit level of a bucket replicates between regions.")
+RESTORE_NOTICES = _gate(23, "A region tells the others which buckets it restores.")
 LOSS_TRACKERS = _gate(23, "Deletions stay tracked after a restore that ended with a loss.")
 OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the creator's policies.")
 KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps its copies.")

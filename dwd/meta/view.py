@@ -90,7 +90,8 @@ class ControlView:
         self._topology = self._prepare_whole(Part.TOPOLOGY, read.topology)
         self._jobs = self._prepare_whole(Part.JOBS, read.live_jobs)
         self._restore_targets: PreparedCache[None, RestoreTargets] = self.prepare(
-            {Part.JOBS, Part.RECORDS}, lambda _: self._read(read_restore_targets)
+            {Part.JOBS, Part.RECORDS, Part.REGIONS},
+            lambda _: self._read(lambda reader: read_restore_targets(reader, _read_federation(reader))),
         )
         self._federation = self._prepare_whole(Part.REGIONS, _read_federation)
         self._buckets = self._prepare_rows(Part.BUCKETS, read.bucket)

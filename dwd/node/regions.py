@@ -67,6 +67,7 @@ from dwd.regions.replication.read_through_client import ReadThroughClient
 from dwd.regions.replication.read_through_server import ReadThroughServer
 from dwd.regions.replication.receiver import Receiver
 from dwd.regions.replication.remote_usage import RemoteUsage
+from dwd.regions.replication.restore_checks import RestoreChecks
 from dwd.regions.replication.rollback.guard import GuardedLinks
 from dwd.regions.replication.rollback.watermarks import ASK_SECONDS, Watermarks
 from dwd.regions.replication.rollback.worker import RollbackWatch
@@ -201,6 +202,7 @@ class NodeRegions:
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         ReadThroughServer(objects, sender.make_replicator).serve(current)
         CopyCheck(objects).serve(current)
+        objects.restores.remote = RestoreChecks(objects, current, self.context.accounts.has_same_accounts)
         serve_anchor_requests(links, meta, clock)
         serve_active_version(meta, links)
         self.context.failover.prober.summarize_return = self._catch_up.summarize

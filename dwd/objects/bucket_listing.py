@@ -46,7 +46,7 @@ async def list_visible_buckets(
         return ()
     if caller.user:
         require_region_not_removed(context)
-        await require_buckets_restored(context)
+        await require_buckets_restored(context, deadline=deadline)
     caller = add_node_facts(context, caller)
     request = build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, "")
     decision = decide_cluster_access(request)

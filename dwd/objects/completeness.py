@@ -1,7 +1,7 @@
 """The rule that an incomplete answer is an error: a listing or a "not found" is right, or the request fails.
 
-A bucket lacks objects while it is restored or seeded, and after a restore that stopped or ended with a loss. Every
-listing goes through `read_whole_page` or `require_listable_prefix`, and every lookup of a key through
+A bucket lacks objects while any region restores it, while it is seeded, and after a restore that stopped or ended with
+a loss. Every listing goes through `read_whole_page` or `require_listable_prefix`, and every lookup of a key through
 `dwd.objects.consistency`, whichever API has asked. For a bucket without a restore, the check is one prepared answer.
 
 Invariant: an answer is read after the check that vouches for it. Otherwise a restore could write an object between the
@@ -21,15 +21,23 @@ from dwd.meta.view import ControlView
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.context import Context
+from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import version_name
 from dwd.objects.read_through import open_seeding
-from dwd.objects.restores_port import ALL_VERSIONS, KeySpan, Restores, end_of_prefix, find_restores
+from dwd.objects.regions_port import require_port
+from dwd.objects.restores_port import ALL_VERSIONS, KeySpan, MissingObject, end_of_prefix, find_restores
 from dwd.objects.version_ids import NO_VERSION
 
 A = TypeVar("A")
 
 PAGE_READS_MAX = 4
 """How often a page is read again because deletions have made it reach keys that were not checked."""
+_REVEALING = (
+    *(Action.GET_OBJECT, Action.GET_OBJECT_ACL, Action.GET_OBJECT_ATTRIBUTES, Action.GET_OBJECT_TAGGING),
+    *(Action.GET_OBJECT_LEGAL_HOLD, Action.GET_OBJECT_RETENTION),
+    *(Action.PUT_OBJECT_ACL, Action.PUT_OBJECT_TAGGING, Action.DELETE_OBJECT_TAGGING),
+)
+"""The actions whose success shows that an object exists."""
 
 
 @frozen
@@ -84,7 +92,7 @@ async def read_whole_page(
     version = ALL_VERSIONS if with_versions else LATEST
     for _ in range(PAGE_READS_MAX):
         checked = measure(page).list_spans()
-        await restores.require_complete(row, checked, version, deadline=deadline)
+        await _require_restored(context, row, checked, version, deadline)
         page = await read()
         if _are_within(measure(page).list_spans(), checked):
             return page
@@ -96,25 +104,43 @@ async def require_listable_prefix(
 ) -> None:
     """Call it before a scan of all keys under `prefix`. Raises as `read_whole_page` does."""
     _require_seeded(context.meta.view, row.name)
-    if restores := find_restores(context.meta.view, context.restores, row.name):
-        spans = PageExtent(prefix=prefix).list_spans()
-        await restores.require_complete(row, spans, ALL_VERSIONS if with_versions else LATEST, deadline=deadline)
+    spans = PageExtent(prefix=prefix).list_spans()
+    await _require_restored(context, row, spans, ALL_VERSIONS if with_versions else LATEST, deadline)
 
 
-async def require_known(restores: Restores, row: BucketRow, key: str, version: int, *, deadline: float) -> None:
+async def require_known(context: Context, row: BucketRow, key: str, version: int, *, deadline: float) -> None:
     """Call it before a lookup. Raises as `Restores.require_complete` does if "not found" would be wrong."""
     # A restore has not written the ID that an imported version had in its source, so it could be any of them.
     sought = {CURRENT: LATEST, NO_VERSION: ALL_VERSIONS}.get(version, version)
-    await restores.require_complete(row, [KeySpan(start=key, end=key + "\0")], sought, deadline=deadline)
+    await _require_restored(context, row, [KeySpan(start=key, end=key + "\0")], sought, deadline)
 
 
-def may_learn_of(access: BucketAccess, key: str, version: int) -> bool:
-    """Returns whether the caller may learn that an object is missing. Others are denied as for any absent object."""
+async def require_known_to_reader(
+    context: Context, access: BucketAccess, key: str, version: int, *, deadline: float
+) -> None:
+    """Works like `require_known` if the caller may learn of the object. Others are denied as for any absent one."""
+    try:
+        await require_known(context, access.row, key, version, deadline=deadline)
+    except Unavailable as error:
+        if _may_learn_of(access, key, version, error):
+            raise
+
+
+def _may_learn_of(access: BucketAccess, key: str, version: int, error: Unavailable) -> bool:
     name = "" if version in {CURRENT, LATEST} else version_name(version)
-    return (
-        access.decide(Action.GET_OBJECT, key, version=name).allowed
-        or access.decide(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)}).allowed
+    headers = decode_headers(error.headers) if isinstance(error, MissingObject) and error.headers else None
+    return access.decide(Action.LIST_BUCKET, None, said={"s3:prefix": (key,)}).allowed or any(
+        access.decide(action, key, headers, version=name).allowed for action in _REVEALING
     )
+
+
+async def _require_restored(
+    context: Context, row: BucketRow, spans: list[KeySpan], version: int, deadline: float
+) -> None:
+    if restores := find_restores(context.meta.view, context.restores, row.name):
+        await restores.require_complete(row, spans, version, deadline=deadline)
+        if context.meta.view.restore_targets().notices:
+            await require_port(context.restores.remote).require_complete(row, spans, version, deadline=deadline)
 
 
 def _require_seeded(view: ControlView, bucket: str) -> None:

@@ -22,7 +22,7 @@ from dwd.base.versions import CURRENT
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.query import Query
 from dwd.objects.authorisation import BucketAccess
-from dwd.objects.completeness import may_learn_of, require_known
+from dwd.objects.completeness import require_known, require_known_to_reader
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.read_through import answer_from_remote, find_remote, open_seeding, read_through
@@ -46,8 +46,7 @@ async def read_at_consistency_level(
     if restores := find_restores(meta.view, context.restores, at.row.name):
         if remote := await restores.find(at.row, key, version, deadline=deadline):
             return await answer_from_remote(remote, at.row, key, version, query)
-        if may_learn_of(at, key, version):
-            await require_known(restores, at.row, key, version, deadline=deadline)
+        await require_known_to_reader(context, at, key, version, deadline=deadline)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
@@ -95,7 +94,7 @@ async def begin_write(
         if remote := await restores.find(row, key, version, deadline=deadline):
             await remote.bring()
         if not only_deletes:
-            await require_known(restores, row, key, version, deadline=deadline)
+            await require_known(context, row, key, version, deadline=deadline)
     federation = context.meta.view.federation()
     if federation is None:
         return None

@@ -135,15 +135,18 @@ async def bucket_row(context: Context, bucket: str, *, deadline: float) -> Bucke
         try:
             row = await read_current_bucket(context, bucket, deadline=deadline)
         except NotFound:
-            await require_buckets_restored(context, bucket)
-            raise
+            await require_buckets_restored(context, bucket, deadline=deadline)
+            if (row := context.meta.view.bucket(bucket)) is None or row.state is not BucketState.ACTIVE:
+                raise  # otherwise it has arrived during the check
     return row
 
 
-async def require_buckets_restored(context: Context, bucket: str = "") -> None:
-    """Raises Unavailable if a restore may have yet to create this bucket. Without a name, it asks about all."""
+async def require_buckets_restored(context: Context, bucket: str = "", *, deadline: float) -> None:
+    """Raises Unavailable if a restore or another region may have yet to bring this bucket. "" stands for all."""
     if restores := find_restores(context.meta.view, context.restores, bucket):
         await restores.require_buckets(bucket)
+    if context.restores.remote is not None:
+        await context.restores.remote.require_buckets(bucket, deadline=deadline)
 
 
 async def read_current_bucket(context: Context, bucket: str, *, deadline: float) -> BucketRow:

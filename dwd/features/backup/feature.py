@@ -7,7 +7,7 @@ from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_r
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.backup.settings import VERIFY_BUDGET
-from dwd.features.backup.usage import has_restores, needs_sweeping, starts_from_backup
+from dwd.features.backup.usage import has_restores, needs_notices, needs_sweeping, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.net.middleware.request import Effect
 from dwd.runtime.pacing import PACE_FULL
@@ -88,6 +88,7 @@ FEATURE = Feature(
         WorkerSpec("backup.watch", _WORKERS, when=has_records("backup.policy")),
         WorkerSpec("backup.verdicts", _WORKERS, when=has_records("backup.repo")),
         WorkerSpec("restore.sweep", _WORKERS, when=needs_sweeping),
+        WorkerSpec("restore.notices", _WORKERS, when=needs_notices),
         WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", exists=starts_from_backup),
     ),
     extensions=(

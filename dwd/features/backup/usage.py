@@ -21,6 +21,13 @@ def needs_sweeping(context: Any) -> bool:
     return has_restores(context) or has_records("restore.list")(context)
 
 
+def needs_notices(context: Any) -> bool:
+    """Returns whether other regions have to be told of this region's restores, or that those are over."""
+    view = context.meta.view
+    federation = view.topology_or_none() and view.federation()
+    return bool(federation) and (has_restores(context) or has_records("replicated/restore.notice")(context))
+
+
 def has_restores(context: Any) -> bool:
     """Returns whether a restore is running, pending, unfinished or incomplete.
 

@@ -25,9 +25,10 @@ from dwd.features.backup.restore import progress
 from dwd.features.backup.restore.attempts import AttemptSweeper
 from dwd.features.backup.restore.bootstrap import BootstrapSpec, BootstrapWorker
 from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
-from dwd.features.backup.restore.gaps import find_unfinished
+from dwd.features.backup.restore.gaps import list_places
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.job import RestoreKind
+from dwd.features.backup.restore.notices import NoticeKeeper
 from dwd.features.backup.schedules import Scheduler
 from dwd.features.backup.take_over import TakeOverKind
 from dwd.features.context import FeatureContext, per_node
@@ -47,14 +48,14 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         GrpcRestorePeers(context),
         partial(release_replaced_blocks, dr),
     )
-    run = RunKind(dr, GrpcPeers(context), partial(find_unfinished, dr))
+    run = RunKind(dr, GrpcPeers(context), partial(list_places, dr))
     return run, restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:
     dr = dr_context(context)
     sweeper = HoldSweeper(dr, GrpcPeers(context))
-    return Scheduler(dr), Archiver(dr), sweeper, BackupWatch(dr), VerifyWatch(dr), AttemptSweeper(dr)
+    return Scheduler(dr), Archiver(dr), sweeper, BackupWatch(dr), VerifyWatch(dr), AttemptSweeper(dr), NoticeKeeper(dr)
 
 
 @per_node

@@ -13,6 +13,7 @@ from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects import multipart, put, versions
 from dwd.objects.at_rest import bucket_encryption
+from dwd.objects.completeness import require_listable_prefix
 from dwd.objects.context import Context, bucket_row, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
@@ -48,6 +49,8 @@ class OwnVersions:
 
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow], None]:
         """Lists the versions of the keys that follow `after`, one page at a time."""
+        row = await bucket_row(self._context, self._name, deadline=self._new_deadline())
+        await require_listable_prefix(self._context, row, prefix, with_versions=True, deadline=self._new_deadline())
         query = ListVersions(bucket=self._name, prefix=prefix, after_key=after, limit=limit)
         while True:
             answer = await self._context.meta.list_versions(query, deadline=self._new_deadline())

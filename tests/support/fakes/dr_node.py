@@ -62,11 +62,19 @@ async def dr_node(
     cluster: ClusterId = CLUSTER,
     shards: int = 1,
 ) -> AsyncIterator[DrNode]:
-    failures: list[BaseException] = []
     async with (
         object_node(root, cluster=cluster, shards=shards) as node,
-        Tasks("dr", lambda _, e: failures.append(e)) as tasks,
+        add_dr_parts(node, root, kinds_of, cluster) as made,
     ):
+        yield made
+
+
+@asynccontextmanager
+async def add_dr_parts(
+    node: ObjectNode, root: Path, kinds_of: Callable[[DrContext], Iterable[JobKind]], cluster: ClusterId
+) -> AsyncIterator[DrNode]:
+    failures: list[BaseException] = []
+    async with Tasks("dr", lambda _, e: failures.append(e)) as tasks:
         meta, rng = node.meta, SystemRng()
         portable = frozenset(name for name, setting in CATALOGUE.items() if setting.portable)
         parts = DrContext(

@@ -44,14 +44,14 @@ class Site:
         self.objects, self.shelf = node.node.service, node.node.shelf
         self.identity = new_identity()
 
-    async def add_repository(self, path: Path) -> None:
+    async def add_repository(self, path: Path, name: str = "vault") -> None:
         parts = self.parts
         await asyncio.to_thread(path.mkdir)
         made = await create_repository(
             DirectoryTarget(path), cluster=parts.cluster, recipients=[self.identity.recipient], scratch=parts.scratch
         )
-        await repos(parts).put("vault", Repo(location=str(path)), secret=made.key.secret)
-        await policies(parts).put("all", Policy(repo="vault"))
+        await repos(parts).put(name, Repo(location=str(path)), secret=made.key.secret)
+        await policies(parts).put("all", Policy(repo=name))
 
     async def attach(self, owner: Site) -> None:
         kept = await require_repo(owner.parts, "vault")

@@ -10,7 +10,7 @@ Invariant: changes are trimmed from the shards' changelogs only after a manifest
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -25,12 +25,11 @@ from dwd.base.errors import (
     InvalidArgument,
     StorageFailed,
     Unavailable,
-    VersionRefused,
 )
 from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
-from dwd.base.replication import REPLICATION, Consistency
-from dwd.base.units import counted, format_bytes, format_instant, join_first_few
+from dwd.base.units import counted, format_bytes, format_instant
+from dwd.features.backup.capture.cut_checks import ListPlaces
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost_error, hold_name
 from dwd.features.backup.capture.policies import require_policy
@@ -55,11 +54,10 @@ from dwd.features.backup.capture.spread import Peers
 from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.capture.tree_builder import NEVER, Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
+from dwd.features.backup.catalogue.entries import Policy, Run, Shortfall, read_manifest_digests, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_manifest_or_stub
@@ -72,7 +70,6 @@ from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.records import zero_padded_name
-from dwd.objects.completeness import is_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 
 _log = structlog.get_logger("dwd.dr")
@@ -94,11 +91,8 @@ class RunKind:
 
     name = RUN_KIND
 
-    def __init__(
-        self, dr: DrContext, peers: Peers | None = None, find_restore: Callable[[Scope], JobId | None] = lambda _: None
-    ) -> None:
-        """`find_restore` returns a restore that has yet to write some part of a scope."""
-        self._dr, self._cursors, self._peers, self._find_restore = dr, policy_cursors(dr), peers, find_restore
+    def __init__(self, dr: DrContext, peers: Peers | None = None, list_places: ListPlaces = list) -> None:
+        self._dr, self._cursors, self._peers, self._list_places = dr, policy_cursors(dr), peers, list_places
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
@@ -247,10 +241,11 @@ class RunKind:
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
             )
-        if reason := await self._explain_gap(manifest.scope):
-            message = f"backup {manifest.id} may lack objects, because {reason}"
+        shortfall = run.shortfall or Shortfall()
+        if shortfall.gap:
+            message = f"backup {manifest.id} may lack objects, because {shortfall.gap}"
             raise Corrupt("backup.incomplete", message, hint="run the backup again once that is over")
-        caveat = self._warn_of_strong_buckets(manifest.scope.bucket)
+        caveat = shortfall.note and f" {shortfall.note}"
         if manifest.unsaved:
             loss = record.value.loss
             names = f", such as {loss.names}" if loss else ""
@@ -265,38 +260,6 @@ class RunKind:
         held, added = format_bytes(manifest.object_bytes), format_bytes(run.added_bytes)
         job.conclude(
             f"Backup {manifest.id} contains {counted(manifest.versions, 'version')} ({held}); {added} written.{caveat}"
-        )
-
-    async def _explain_gap(self, scope: Scope) -> str:
-        """Returns why the cluster itself has only a part of the scope, or an empty string."""
-        view = self._dr.meta.view
-        if restore := self._find_restore(scope):
-            return f"restore {job_name(restore)} has not finished"
-        if view.federation() is not None:
-            for name in [scope.bucket] if scope.bucket else [row.name async for row in view.iter_buckets()]:
-                with suppress(VersionRefused):  # the settings of a later release must not fail a backup
-                    if is_seeding(view, name):
-                        return f"bucket {name} is still being copied to this region"
-        return ""
-
-    def _warn_of_strong_buckets(self, bucket: str) -> str:
-        """Returns a warning that names the strongly consistent buckets in the backup, or an empty string.
-
-        A write to such a bucket can commit in other regions before it reaches this one, so the backup may lack it.
-        """
-        view = self._dr.meta.view
-        if view.federation() is None:
-            return ""
-        names = [bucket] if bucket else view.buckets_with_document(REPLICATION)
-        strong: list[str] = []
-        for name in names:
-            with suppress(VersionRefused):  # the settings of a later release must not fail a backup
-                if view.replication(name).consistency is Consistency.STRONG:
-                    strong.append(name)
-        return (
-            f" It excludes strongly consistent writes to {join_first_few(strong)} that had not reached this region."
-            if strong
-            else ""
         )
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -351,7 +314,7 @@ class RunKind:
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
         builder = TreeBuilder(dr, job, writer, pace, cursor, self._peers)
-        cursor, control = await builder.build()
+        cursor, control = await builder.build(self._list_places)
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
         if not is_source_current(dr, policy, cursor.source):
@@ -380,6 +343,7 @@ class RunKind:
             started_unix_ms=cursor.started_unix_ms,
             ended_unix_ms=dr.clock.unix_ms(),
             added_bytes=cursor.added_bytes,
+            shortfall=cursor.shortfall,
         )
         await self._record_run(job, policy.repo, run)
         loss = await _find_loss(writer.repository, manifest, job.id)

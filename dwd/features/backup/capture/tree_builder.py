@@ -38,6 +38,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.units import MIB
 from dwd.features.backup.capture.batch_reads import split_by_size
 from dwd.features.backup.capture.copier import Copier
+from dwd.features.backup.capture.cut_checks import ListPlaces, take_checked_cut
 from dwd.features.backup.capture.holds import Hold, history_lost_error
 from dwd.features.backup.capture.policy_cursors import (
     ALL_SHARDS,
@@ -60,6 +61,7 @@ from dwd.features.backup.capture.spread import (
     SliceRequest,
     divide_keys,
 )
+from dwd.features.backup.catalogue.entries import Shortfall
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.control_json import encode_control
 from dwd.features.backup.core.saved import SavedChange, VersionName
@@ -115,6 +117,7 @@ class Cursor:
     tree: str = ""
     scanned: VersionName | None = None
     cut: Stamp = NEVER
+    shortfall: Shortfall | None = None
     control: str = ""
     shards_done: int = 0
     reached: Stamp = NEVER
@@ -167,7 +170,7 @@ class TreeBuilder:
         self._speed, self._total = Speedometer(dr), Work()
         self._replayed_rows = self._replayed_span = 0
 
-    async def build(self) -> tuple[Cursor, bytes]:
+    async def build(self, list_places: ListPlaces) -> tuple[Cursor, bytes]:
         """Finishes the tree. Returns its cursor and the encoded control state (buckets, users, settings) at the cut.
 
         Raises Conflict HISTORY_LOST if a shard no longer has the changes that are needed, and Busy after giving way to
@@ -178,7 +181,7 @@ class TreeBuilder:
         if not self._cursor.cut:
             if not self._cursor.previous:
                 await self._scan()
-            await self._take_snapshot_point()
+            await self._take_snapshot_point(list_places)
             saved = self._watcher.control
         control = await self._writer.repository.load(self._cursor.control)
         buckets = {bucket.name for bucket in (saved or from_json(SavedControl, control)).buckets}
@@ -314,14 +317,15 @@ class TreeBuilder:
         seconds = self._dr.clock.monotonic() - began
         self._catch_up_due = self._dr.deadline(max(CATCH_UP_SECONDS, CATCH_UP_FACTOR * seconds))
 
-    async def _take_snapshot_point(self) -> None:
+    async def _take_snapshot_point(self, list_places: ListPlaces) -> None:
         await self._watcher.look()
         self._watcher.forget_deleted()
-        cut = await self.use_hold(Hold.take_watermark)
+        take_cut = partial(self.use_hold, Hold.take_watermark)
+        cut, shortfall = await take_checked_cut(self._dr, self._cursor.source.scope, list_places, take_cut)
         await self._watcher.look()
         encoded, _ = await run_in_steps(encode_control(self._watcher.control, self._dr.fingerprints))
         control = await self._writer.store("control", encoded)
-        self._cursor = replace(self._cursor, cut=cut, control=control, seconds_left=None)
+        self._cursor = replace(self._cursor, cut=cut, shortfall=shortfall, control=control, seconds_left=None)
 
     async def _replay_stream(self, stream: int, copier: Copier, buckets: set[str]) -> None:
         """Applies a stream's changes up to the backup's timestamp.

@@ -63,6 +63,16 @@ class Policy:
 
 
 @frozen
+class Shortfall:
+    """What the cluster itself lacked of a backup's scope at its cut."""
+
+    gap: str = ""
+    """Why the backup may lack objects that exist. The job then fails."""
+    note: str = ""
+    """A sentence for the job's result, about objects that another run would lack too."""
+
+
+@frozen
 class Run:
     """A backup whose manifest was written. `backup` and `digest` are the manifest's number and hash."""
 
@@ -74,6 +84,7 @@ class Run:
     started_unix_ms: int = 0
     ended_unix_ms: int = 0
     added_bytes: int = 0
+    shortfall: Shortfall | None = None
 
 
 @frozen

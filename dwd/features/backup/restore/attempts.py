@@ -169,7 +169,9 @@ def list_open_restores(dr: DrContext) -> list[Attempt]:
         if row.kind == JOB_KIND and row.job not in known:
             arguments = {argument.name: argument.value for argument in row.arguments}
             known[row.job] = Attempt(job=row.job, arguments=arguments, created=row.created, tracker=row.job)
-    last = [attempt for attempt in {each.tracker: each for each in known.values()}.values() if not attempt.has_ended]
+    # An attempt to abandon a restore does not hide that restore until it has succeeded.
+    latest = {(each.tracker, _abandons(each)): each for each in known.values()}
+    last = [attempt for attempt in latest.values() if not attempt.has_ended]
     return [attempt for attempt in last if (job := view.job(attempt.job)) is None or job.state is not JobState.DONE]
 
 
@@ -243,7 +245,9 @@ class AttemptSweeper:
     async def _expire(self, same: Sequence[Attempt]) -> None:
         """Ends one restore's expired attempts. The oldest ends last, because it records when change tracking began."""
         dr = self._dr
-        for attempt in same[1:-1] if await self._leaves_gap(same[-1]) else (*same[1:], same[0]):
+        last = next((attempt for attempt in reversed(same) if not _abandons(attempt)), same[-1])
+        spare = [attempt for attempt in same[1:] if attempt is not last]
+        for attempt in spare if await self._leaves_gap(last) else (*same[1:], same[0]):
             row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(zero_padded_name(attempt.job))
             kept_ms = SETTLE_MS if record and record.value.ended_unix_ms else KEPT_DAYS * DAY_MS
             if dr.clock.unix_ms() < stamp_ms(row.updated if row else attempt.created) + kept_ms:
@@ -262,6 +266,10 @@ async def _close_tracker(dr: DrContext, attempt: Attempt, tracker: JobId) -> Non
     for group in shards_of(dr, parse_spec(attempt.arguments)):
         while (await dr.meta.shard(group, CloseVigil(job=tracker), deadline=dr.deadline())).more:
             pass
+
+
+def _abandons(attempt: Attempt) -> bool:
+    return attempt.arguments.get("versions") == VersionChoice.NONE
 
 
 def _has_job_ended(dr: DrContext, attempt: Attempt) -> bool:

@@ -13,12 +13,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
-from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, Stamp, job_name, stamp_from_unix_ms
 from dwd.base.versions import LATEST, NULL_VERSION, Versioning
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import Scope, VersionName
+from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.restore.attempts import list_attempts, list_open_restores
 from dwd.features.backup.restore.core.items import Item
@@ -31,7 +30,8 @@ from dwd.features.backup.restore.source import BATCH_OBJECT_BYTES, Source
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import SoughtVersion
-from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, OBJECT_LOST, KeySpan, end_of_prefix
+from dwd.meta.restore_targets import Lack, RestorePlace
+from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, OBJECT_LOST, KeySpan, MissingObject, end_of_prefix
 
 GAPS_MAX = 64
 """The most restores that can be open at once. Their records have to fit in one page."""
@@ -59,6 +59,12 @@ class Gap:
     def has_unknown_names(self) -> bool:
         return self.has_lost_changes or (self.loss is not None and self.loss.has_lost_names)
 
+    @property
+    def lack(self) -> Lack:
+        if self.stopped is not None:
+            return Lack.STOPPED if self.loss is None else Lack.LOST
+        return Lack.OBJECTS if self.has_buckets else Lack.BUCKETS
+
     def concerns(self, row: BucketRow) -> bool:
         """Returns False for other buckets, including one that has taken the name of a restored and deleted one."""
         is_namesake = self.has_buckets and self.stopped is not None and row.created > self.stopped
@@ -75,7 +81,7 @@ class Gap:
                 ranges += [(after, last)] if after < last else []
         return ranges
 
-    def make_error(self, subject: str, *, is_certain: bool = True) -> Unavailable:
+    def make_error(self, subject: str, *, is_certain: bool = True) -> MissingObject:
         """Builds the error for something that is missing. The remedy is in the message: S3 clients show no hint."""
         job, abandon = job_name(self.job), f"`{format_abandon_command(self.arguments)}`"
         if self.loss is not None:
@@ -83,12 +89,12 @@ class Gap:
                 f"{subject} {'was' if is_certain else 'may have been'} lost in restore {job}; an operator can restore "
                 "it from another backup, or accept the loss"
             )
-            return Unavailable(OBJECT_LOST, message, hint=f"see `dwctl backup missing {job}`; {abandon} accepts it")
+            return MissingObject(OBJECT_LOST, message, hint=f"see `dwctl backup missing {job}`; {abandon} accepts it")
         message = f"{subject} {'has' if is_certain else 'may have'} yet to be restored by {job}"
         if self.stopped is None:
-            return Unavailable(NOT_HERE_YET, message, hint="try again")
+            return MissingObject(NOT_HERE_YET, message, hint="try again")
         message += ", which has stopped; an operator can start it again, or abandon it"
-        return Unavailable(NOT_HERE_YET, message, hint=f"{abandon} abandons it")
+        return MissingObject(NOT_HERE_YET, message, hint=f"{abandon} abandons it")
 
     def _name_origin(self, bucket: str, key: str) -> VersionName:
         saved_bucket, saved_key = self.spec.origin_of(bucket, key)
@@ -135,15 +141,16 @@ def list_gaps(dr: DrContext) -> list[Gap]:
     return gaps
 
 
-def find_unfinished(dr: DrContext, scope: Scope) -> JobId | None:
-    """Returns a running or stopped restore that has yet to write some part of this scope."""
+def list_places(dr: DrContext) -> list[RestorePlace]:
+    """Returns the targets that are incomplete as a whole. Selective restores and deleted buckets are left out."""
+    places = []
     for gap in list_gaps(dr):
         target = gap.spec.target
-        overlaps = target.covers(scope.bucket, scope.prefix) or scope.covers(target.bucket, target.prefix)
         row = dr.meta.view.bucket(target.bucket) if target.bucket else None
-        if gap.loss is None and overlaps and (not target.bucket or (row and gap.concerns(row))):
-            return gap.job
-    return None
+        is_gone = target.bucket and (not gap.concerns(row) if row else gap.stopped is not None)
+        if gap.spec.fills_target and not is_gone:
+            places.append(RestorePlace(job=gap.job, bucket=target.bucket, prefix=target.prefix, lack=gap.lack))
+    return places
 
 
 class GapSearch:

@@ -56,8 +56,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_through import remote_row
 from dwd.objects.regions_port import RemoteSource
-from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, KeySpan
-from dwd.objects.version_ids import latest_version_selector
+from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, KeySpan, read_present
 from dwd.regions.replication import payload_codec
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
@@ -88,7 +87,8 @@ class InstantRestores:
         for gap in self._gaps[None]:
             if not gap.concerns(row) or not (ranges := gap.list_saved_ranges(row.name, spans)):
                 continue
-            if key is not None and await self._is_present(row, key, version, deadline):
+            may_be_present = key is not None and version != ALL_VERSIONS
+            if may_be_present and await read_present(self._dr.meta, row, spans[0].start, version, deadline=deadline):
                 return
             subject = f"an object of bucket {row.name}" if key is None else f"object {key!r}"
             doubt = gap.make_error(subject, is_certain=False)
@@ -96,13 +96,6 @@ class InstantRestores:
                 error = await self._search(gap, row, ranges, version, key, doubt)
             if error:
                 raise error
-
-    async def _is_present(self, row: BucketRow, key: str, version: int, deadline: float) -> bool:
-        if version == ALL_VERSIONS:
-            return False
-        name = latest_version_selector(row) if version == LATEST else version
-        own = (await self._dr.meta.read(HeadObject(bucket=row.name, key=key, version=name), deadline=deadline)).object
-        return own is not None and not (own.marker and version == LATEST)
 
     async def _search(
         self,
@@ -119,7 +112,8 @@ class InstantRestores:
             return None
         for after, last in ranges:
             if item := await search.find_missing(after, last, version):
-                return gap.make_error(f"{'object' if version == LATEST else 'a version of'} {item.slot.key!r}")
+                subject = f"{'object' if version == LATEST else 'a version of'} {item.slot.key!r}"
+                return gap.make_error(subject).with_headers(item.content.headers)
             if await search.has_lost_names(after, last) and not (key and await search.was_deleted(key)):
                 if gap.stopped is not None and not gap.has_unknown_names:
                     self.sources.forget(gap.job)  # the repository may only be away, or it may have been repaired

@@ -37,6 +37,7 @@ from dwd.features.backup.restore.gaps import GAPS_MAX, list_gaps
 from dwd.features.backup.restore.history import Proof, Restoration
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.item_step import process_items, save_position
+from dwd.features.backup.restore.notices import announce_restores
 from dwd.features.backup.restore.peers import RestorePeers
 from dwd.features.backup.restore.planner import (
     BEGIN,
@@ -49,6 +50,7 @@ from dwd.features.backup.restore.progress import clear_pending_state, manual_ste
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.restore.superseded import end_superseded
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.fencing import Fence
@@ -202,6 +204,7 @@ class RestoreKind:
         await outcome.update_status(self._dr, job.fence, record, proof, spec)
         await self._end_attempts(job, record, keeps_tracker=has_loss and spec.fills_target)
         notes = await dismiss_completed(self._dr, job, record) if spec.is_selective else []
+        notes += await end_superseded(self._sources, job) if spec.fills_target else []
         await history.trim_restore_records(self._dr)
         if has_loss:
             raise await outcome.make_incomplete_error(self._dr, record, proof)
@@ -267,6 +270,7 @@ class RestoreKind:
         dr, spec = self._dr, parse_spec(job.arguments)
         self._sources.forget_ended()
         await attempts.begin_attempt(dr, job.id, job.arguments, job.fence)
+        await announce_restores(dr)
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)

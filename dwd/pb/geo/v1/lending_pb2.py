@@ -27,7 +27,7 @@ from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/geo/v1/lending.proto\x12\ndwd.geo.v1\x1a\x17\x64wd/geo/v1/offers.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"]\n\x0bLendVersion\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x04 \x01(\x03\"o\n\tLentBlock\x12 \n\x05piece\x18\x01 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06within\x18\x03 \x01(\x03\x12\x0c\n\x04salt\x18\x04 \x01(\x0c\x12\x12\n\nblock_ends\x18\x05 \x03(\x03\"E\n\tLendBlock\x12(\n\x07version\x18\x01 \x01(\x0b\x32\x17.dwd.geo.v1.LendVersion\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"9\n\x0cSeededAnswer\x12\x0c\n\x04mark\x18\x01 \x01(\x03\x12\x0c\n\x04sent\x18\x02 \x01(\x08\x12\r\n\x05whole\x18\x03 \x01(\x08\"L\n\tAskSeeded\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0f\n\x07seeding\x18\x03 \x01(\t\x12\x0c\n\x04mark\x18\x04 \x01(\x03\"I\n\x0c\x43\x65nsusAnswer\x12#\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x12.dwd.meta.v1.Usage\x12\x14\n\x0cremoved_from\x18\x02 \x03(\t\"C\n\tAskCensus\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\x12\x12\n\nidentities\x18\x02 \x03(\x03\x12\x11\n\treturning\x18\x03 \x03(\x03\"G\n\nAskUploads\x12\x10\n\x08identity\x18\x01 \x01(\x03\x12\'\n\x05query\x18\x02 \x01(\x0b\x32\x18.dwd.meta.v1.ListUploadsb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/geo/v1/lending.proto\x12\ndwd.geo.v1\x1a\x17\x64wd/geo/v1/offers.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"]\n\x0bLendVersion\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x0b\n\x03\x64ot\x18\x04 \x01(\x03\"o\n\tLentBlock\x12 \n\x05piece\x18\x01 \x01(\x0b\x32\x11.dwd.geo.v1.Piece\x12\x0e\n\x06offset\x18\x02 \x01(\x03\x12\x0e\n\x06within\x18\x03 \x01(\x03\x12\x0c\n\x04salt\x18\x04 \x01(\x0c\x12\x12\n\nblock_ends\x18\x05 \x03(\x03\"E\n\tLendBlock\x12(\n\x07version\x18\x01 \x01(\x0b\x32\x17.dwd.geo.v1.LendVersion\x12\x0e\n\x06offset\x18\x02 \x01(\x03\"9\n\x0cSeededAnswer\x12\x0c\n\x04mark\x18\x01 \x01(\x03\x12\x0c\n\x04sent\x18\x02 \x01(\x08\x12\r\n\x05whole\x18\x03 \x01(\x08\"L\n\tAskSeeded\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0f\n\x07seeding\x18\x03 \x01(\t\x12\x0c\n\x04mark\x18\x04 \x01(\x03\"@\n\x0eRestoredAnswer\x12\x0c\n\x04\x63ode\x18\x01 \x01(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0f\n\x07headers\x18\x03 \x01(\x0c\"r\n\x0b\x41skRestored\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x0e\n\x06starts\x18\x03 \x03(\t\x12\x0c\n\x04\x65nds\x18\x04 \x03(\t\x12\x0f\n\x07version\x18\x05 \x01(\x03\x12\x12\n\nis_awaited\x18\x06 \x01(\x08\"I\n\x0c\x43\x65nsusAnswer\x12#\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x12.dwd.meta.v1.Usage\x12\x14\n\x0cremoved_from\x18\x02 \x03(\t\"C\n\tAskCensus\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\x12\x12\n\nidentities\x18\x02 \x03(\x03\x12\x11\n\treturning\x18\x03 \x03(\x03\"G\n\nAskUploads\x12\x10\n\x08identity\x18\x01 \x01(\x03\x12\'\n\x05query\x18\x02 \x01(\x0b\x32\x18.dwd.meta.v1.ListUploadsb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,10 +44,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SEEDEDANSWER']._serialized_end=452
   _globals['_ASKSEEDED']._serialized_start=454
   _globals['_ASKSEEDED']._serialized_end=530
-  _globals['_CENSUSANSWER']._serialized_start=532
-  _globals['_CENSUSANSWER']._serialized_end=605
-  _globals['_ASKCENSUS']._serialized_start=607
-  _globals['_ASKCENSUS']._serialized_end=674
-  _globals['_ASKUPLOADS']._serialized_start=676
-  _globals['_ASKUPLOADS']._serialized_end=747
+  _globals['_RESTOREDANSWER']._serialized_start=532
+  _globals['_RESTOREDANSWER']._serialized_end=596
+  _globals['_ASKRESTORED']._serialized_start=598
+  _globals['_ASKRESTORED']._serialized_end=712
+  _globals['_CENSUSANSWER']._serialized_start=714
+  _globals['_CENSUSANSWER']._serialized_end=787
+  _globals['_ASKCENSUS']._serialized_start=789
+  _globals['_ASKCENSUS']._serialized_end=856
+  _globals['_ASKUPLOADS']._serialized_start=858
+  _globals['_ASKUPLOADS']._serialized_end=929
 # @@protoc_insertion_point(module_scope)

@@ -29,6 +29,7 @@ def paths(tmp_path):
 
 def due(paths, record=""):
     view = SimpleNamespace(has_records=lambda kind: f"{record}/".startswith(f"{kind}/"), live_jobs=tuple)
+    view.topology_or_none = lambda: None
     context = FakeContext(meta=SimpleNamespace(view=view), paths=paths)
     workers = (*BACKUP.workers, *DRILLS.workers, *UPGRADE.workers)
     return {one.name for one in workers if one.exists(context) and one.when(context)}

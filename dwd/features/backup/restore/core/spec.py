@@ -113,7 +113,8 @@ class RestoreSpec:
     def is_same_restore(self, other: RestoreSpec) -> bool:
         """Returns whether `other` restores the same state to the same destination, or abandons this restore."""
         abandons_any = other.versions is VersionChoice.NONE and not other.is_selective
-        if (self.only, self.damaged) != (other.only, other.damaged) and not abandons_any:
+        selections = {(spec.only, spec.damaged, spec.versions is VersionChoice.CONFLICTS) for spec in (self, other)}
+        if len(selections) > 1 and not abandons_any:
             return False
         return all(
             getattr(self, name) == getattr(other, name)

@@ -8,21 +8,18 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
 from dwd.base.errors import DwError, NoSpace, NotFound, Unavailable
 from dwd.base.ids import GroupId, JobId, Stamp, stamp_from_unix_ms
 from dwd.base.json_form import from_json
-from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
 from dwd.features.backup.api import backups
 from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture import archiver, copier, holds, tree_builder
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.policy_cursors import policy_cursors
-from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import RPO, BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import (
@@ -396,14 +393,6 @@ async def test_rpo_counts_a_change_of_control(scene: Scene, *, continuous: bool)
     else:
         await scene.run()
     assert await rpo() == 0
-
-
-def test_run_names_the_strong_buckets_whose_last_writes_it_may_lack() -> None:
-    parts = Mock()
-    parts.meta.view.buckets_with_document.return_value = ("local", "strong")
-    parts.meta.view.replication = lambda name: Replication(consistency=Consistency(name))
-    assert "writes to strong that" in RunKind(parts)._warn_of_strong_buckets("")
-    assert not RunKind(parts)._warn_of_strong_buckets("local")
 
 
 async def test_rpo_keeps_the_date_of_a_change_of_control_that_a_long_run_has_missed(

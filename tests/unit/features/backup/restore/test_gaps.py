@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import os
+import json
 import shlex
 import shutil
-from collections.abc import Awaitable
-from pathlib import Path
-from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
@@ -17,75 +14,35 @@ from dwd.api.s3.errors import s3_error
 from dwd.base import gates
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unavailable
 from dwd.base.versions import Versioning
+from dwd.features.backup.capture.tree_builder import TreeBuilder
 from dwd.features.backup.restore import attempts, job
+from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.instant import InstantRestores
 from dwd.features.backup.restore.progress import Pending, pending_restores, status_lines
 from dwd.features.backup.restore.sources import Sources
-from dwd.meta.core.shard.restore.commands import PlaceVersions
-from dwd.meta.jobs.leased import LeasedJob
+from dwd.meta import restore_targets
+from dwd.meta.core.control.job_rows import JobState, JobWish
+from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.jobs.runner import JobRunner
 from dwd.objects import versions
+from dwd.objects.access.stored_format import POLICY
 from dwd.objects.completeness import is_being_filled, require_listable_prefix
+from dwd.objects.documents import store_document
 from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
-from dwd.objects.values import Caller, ListRequest, Precondition, VersionRequest
+from dwd.objects.transfer.own_bucket import OwnBucket
+from dwd.objects.transfer.own_versions import OwnVersions
+from dwd.objects.values import Caller, ListRequest, ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
-from tests.support.fakes.restore_site import OWNER, Site
+from tests.support.fakes.mirror_site import MirrorSite
+from tests.support.fakes.restore_site import OWNER
+from tests.support.fakes.two_sides import held
+from tests.support.features.restore_gaps import count_versions, listed, lose, outcome, save, stop_restore
 
 pytestmark = pytest.mark.slow
 
 STRANGER = Caller(user="stranger", access_key="s", admin=False)
 IF_ABSENT = Precondition(if_none_match=("*",))
-
-
-async def outcome(request: Awaitable[Any]) -> Any:
-    """Returns the request's result, or the code of its 503."""
-    try:
-        return await request
-    except Unavailable as error:
-        return error.code
-
-
-async def listed(site: Site, **request: Any) -> list[str]:
-    page = await site.objects.list(OWNER, ListRequest(bucket="photos", **request), deadline=soon())
-    return sorted([*(info.key for info in page.objects), *page.prefixes])
-
-
-async def count_versions(site: Site) -> int:
-    return len((await site.objects.list_versions(OWNER, VersionRequest(bucket="photos"), deadline=soon())).versions)
-
-
-async def save(site: Site, *keys: str) -> None:
-    for key in keys:
-        await site.put(key, b"saved")
-    await site.back_up()
-
-
-async def stop_restore(site: Site, *, after: int = 0, **arguments: str) -> None:
-    """Fails a restore once it has written so many versions."""
-    propose, allowed = LeasedJob.shard, [True] * after
-
-    async def failing(running: LeasedJob, group: Any, command: Any) -> Any:
-        if isinstance(command, PlaceVersions) and not (allowed and allowed.pop()):
-            raise Conflict("test.ended", "the job ends here")
-        return await propose(running, group, command)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(LeasedJob, "shard", failing)
-        patch.setattr("dwd.features.backup.restore.source.PLACEMENTS_MAX", 1)
-        assert (await site.node.ended(await site.start(**arguments))).error_code == "test.ended"
-
-
-async def lose(site: Site, fresh: Site, vault: Path, *keys: str, pattern: str = "packs/*") -> None:
-    """Restores a backup whose new files are gone, so that these keys are lost. The directory `good` has a copy."""
-    before = set(vault.glob(pattern))  # noqa: ASYNC240 - a few local files
-    for key in keys:
-        await site.put(key, os.urandom(30_000))
-    await site.back_up()
-    shutil.copytree(vault, vault.with_name("good"))
-    for file in set(vault.glob(pattern)) - before:  # noqa: ASYNC240
-        file.unlink()
-    assert (await fresh.node.ended(await fresh.start())).error_code == "restore.incomplete"
 
 
 @pytest.mark.parametrize("is_new", [True, False])
@@ -259,3 +216,141 @@ async def test_loss_is_explained_only_to_those_who_may_know_the_object(site, fre
     answer, problem = s3_error(raised.value), build_problem_document(raised.value, "r", for_operator=False)
     assert (answer.code, answer.status, answer.message, problem["status"]) == ("ObjectLost", 503, "", 503)
     assert "object 'k' was lost in restore" in problem["detail"]
+
+
+async def test_backup_fails_when_a_restore_ends_only_after_its_cut(site, monkeypatch):
+    await save(site, "k")
+    await site.delete("k")
+    await stop_restore(site)
+    repack = TreeBuilder.repack
+
+    async def finish_restore(builder):
+        await site.restore(backup="b1")
+        return await repack(builder)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(TreeBuilder, "repack", finish_restore)
+        row = await site.node.run("backup.run", policy="all")
+    assert (row.error_code, await site.get("k")) == ("backup.incomplete", b"saved")
+    await site.back_up()
+
+
+async def test_backup_names_a_known_loss(site, fresh, tmp_path):
+    await lose(site, fresh, tmp_path / "vault", "k")
+    await fresh.add_repository(tmp_path / "next", "next")
+    row = await fresh.node.run("backup.run", policy="all")
+    assert row.state is JobState.DONE
+    assert "It lacks the objects that restore j" in row.result
+
+
+async def cancel_restore(site, **arguments):
+    async with site.halted_restore(**arguments) as running:
+        await site.parts.jobs.ask(running, JobWish.CANCEL, deadline=soon())
+    assert (await site.node.ended(running)).state is JobState.CANCELLED
+
+
+@pytest.mark.parametrize("place", [{}, {"bucket": "photos", "to_bucket": "copy"}])
+async def test_cancelled_restore_ends_when_another_has_filled_its_target(site, fresh, place):
+    await save(site, "good")
+    await save(site, "mistake")
+    await cancel_restore(fresh, **place)
+    await fresh.restore(backup="b1", bucket="photos", prefix="g", to_bucket=place.get("to_bucket", ""))
+    bucket = place.get("to_bucket", "photos")
+    assert is_being_filled(fresh.meta.view, bucket)
+    assert (
+        "replaces the unfinished restore j" in (await fresh.node.ended(await fresh.start(backup="b1", **place))).result
+    )
+    assert not fresh.meta.view.restore_targets().includes(bucket)
+    assert not list(status_lines(fresh.parts))
+
+
+async def test_failed_restore_ends_only_when_a_state_that_is_no_older_has_filled_its_target(site, fresh):
+    await save(site, "a")
+    await save(site, "b")
+    await stop_restore(fresh, bucket="photos")
+    await fresh.restore(backup="b1")
+    assert await fresh.try_get("b") == NOT_HERE_YET
+    await fresh.restore(backup="b2")
+    assert not fresh.meta.view.restore_targets().includes("photos")
+
+
+async def test_cancelled_restore_stays_open_when_the_other_backup_lacks_its_bucket(site, fresh):
+    await save(site, "a")
+    await cancel_restore(fresh, bucket="photos", to_bucket="copy")
+    await fresh.restore()
+    assert await fresh.try_get("a", bucket="copy") == NOT_HERE_YET
+
+
+@pytest.mark.parametrize("versions", ["conflicts", "none"])
+async def test_gap_outlasts_a_restore_of_conflicts_and_a_failed_attempt_to_abandon(site, fresh, monkeypatch, versions):
+    await save(site, "k")
+    await stop_restore(fresh)
+    if versions == "none":
+        monkeypatch.setattr(job, "execute_commands", AsyncMock(side_effect=Conflict("test.ended", "it ends here")))
+    await fresh.node.ended(await fresh.start(versions=versions))
+    monkeypatch.setattr(attempts, "KEPT_DAYS", -1)
+    for _ in range(2):
+        await attempts.AttemptSweeper(fresh.parts).work()
+    assert await fresh.try_get("k") == NOT_HERE_YET
+
+
+@pytest.mark.parametrize("arguments", [{"damaged": "true"}, {"versions": "none"}, {"versions": "conflicts"}])
+async def test_failed_restore_that_fills_nothing_blocks_nothing(site, monkeypatch, arguments):
+    await save(site, "k")
+    monkeypatch.setattr(job, "plan_restore", AsyncMock(return_value=JobPlan(steps=(job.BEGIN, job.SETTINGS))))
+    monkeypatch.setattr(job, "execute_commands", AsyncMock(side_effect=Conflict("test.ended", "it ends here")))
+    assert (await site.node.ended(await site.start(**arguments))).error_code == "test.ended"
+    assert not is_being_filled(site.meta.view, "photos")
+    await site.back_up()
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        *({"versions": choice} for choice in ("", "all", "latest", "conflicts", "none")),
+        *({flag: truth} for flag in ("damaged", "drill") for truth in ("Yes", "true", "no")),
+        {"only": "0" * 32},
+    ],
+)
+def test_both_readers_of_the_arguments_agree_on_what_fills_a_target(arguments):
+    assert restore_targets._fills_target(arguments) == parse_spec({"repo": "vault", **arguments}).fills_target
+
+
+async def test_reader_whose_right_depends_on_the_object_gets_503(site, fresh):
+    for key, audience in (("public", "all"), ("private", "few")):
+        await site.put(key, b"saved", headers=ObjectHeaders(tags={"for": audience}))
+    await site.back_up()
+    await stop_restore(fresh)
+    statement = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam:::user/stranger"}, "Action": "s3:GetObject"}
+    statement |= {
+        "Resource": "arn:aws:s3:::photos/*",
+        "Condition": {"StringEquals": {"s3:ExistingObjectTag/for": "all"}},
+    }
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
+    await store_document(fresh.parts.objects, "photos", POLICY, policy, deadline=soon())
+    assert await outcome(fresh.objects.open(STRANGER, "photos", "public", deadline=soon())) == NOT_HERE_YET
+    for key in ("private", "never"):
+        with pytest.raises(PermissionDenied):
+            await fresh.objects.open(STRANGER, "photos", key, deadline=soon())
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_mirror_deletes_nothing_that_its_source_only_lacks(site, fresh, tmp_path, is_lost):
+    await save(site, "a")
+    if is_lost:
+        await lose(site, fresh, tmp_path / "vault", "b", "c")
+    else:
+        await save(site, "b", "c")
+        await stop_restore(fresh, after=1)
+    mirror = MirrorSite(delete="yes")
+    await mirror.sides.open()
+    mirror.sides.near = OwnBucket(site.objects, site.parts.clock, "photos")
+    await mirror.run()
+    mirror.sides.near = OwnBucket(fresh.objects, fresh.parts.clock, "photos")
+    mirror.restart()
+    mirror.advance(60)
+    with pytest.raises(Unavailable, match="restore"):
+        await mirror.run()
+    assert sorted(await held(mirror.target)) == ["a", "b", "c"]
+    pages = OwnVersions(fresh.parts.objects, fresh.objects, "photos").pages(prefix="", after="", limit=10)
+    assert await outcome(anext(pages)) == (OBJECT_LOST if is_lost else NOT_HERE_YET)

@@ -1,0 +1,159 @@
+"""Keeps this region from showing a bucket as whole while another region restores it, or before it knows all buckets.
+
+Only the restoring region can read the backup, so it is asked about each miss. A listing fails until all that was
+restored has arrived here. After that, the restoring region is asked whether the page lacks something there too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Sequence
+from contextlib import suppress
+from typing import Protocol
+
+from dwd.base.errors import DwError, InvariantViolation, Unavailable
+from dwd.base.frozen import frozen
+from dwd.base.ids import job_name
+from dwd.base.regions import Region, RegionState
+from dwd.meta.core.control.replication.commands import SumAccounts
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.restore_targets import Lack, RestoreNotice
+from dwd.objects.context import Context
+from dwd.objects.restores_port import (
+    NOT_HERE_YET,
+    OBJECT_LOST,
+    KeySpan,
+    MissingObject,
+    end_of_prefix,
+    find_restores,
+    find_single_key,
+    read_present,
+)
+from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.object_replicator import LOCAL_SECONDS
+from dwd.regions.replication.read_through_server import require_shared_bucket
+
+ASK_SECONDS = 10.0
+
+
+@frozen
+class RestoredAnswer:
+    """The fields of a `MissingObject` error. `code` is empty if nothing is missing."""
+
+    code: str = ""
+    message: str = ""
+    headers: bytes = b""
+
+
+@frozen
+class AskRestored(Ask[RestoredAnswer]):
+    """Asks a restoring region what the caller lacks in the spans of keys from each of `starts` up to each of `ends`.
+
+    With `is_awaited`, the caller lacks the only key that it asks about, and the region may have yet to send that.
+    """
+
+    bucket: str
+    identity: int
+    starts: tuple[str, ...]
+    ends: tuple[str, ...]
+    version: int
+    is_awaited: bool
+
+
+class CompareAccounts(Protocol):
+    """Returns whether a region has the same users, keys and buckets as this one. Raises DwError."""
+
+    def __call__(self, region: Region, *, deadline: float) -> Awaitable[bool]: ...
+
+
+class RestoreChecks:
+    """Implements `RemoteRestores`, and answers `AskRestored`."""
+
+    def __init__(self, context: Context, links: Links, has_same_accounts: CompareAccounts) -> None:
+        self._context, self._meta, self._links = context, context.meta, links
+        self._has_same_accounts = has_same_accounts
+        self._has_all_buckets = False
+        links.serve(AskRestored, self._report_missing)
+
+    async def require_complete(
+        self, row: BucketRow, spans: Sequence[KeySpan], version: int, *, deadline: float
+    ) -> None:
+        view = self._meta.view
+        for notice in view.restore_targets().notices:
+            place = notice.place
+            if not place.overlaps(row.name) or not view.replication(row.name).is_stored_in(notice.region):
+                continue
+            end = end_of_prefix(place.prefix)
+            if not (inside := [span for span in spans if span.start < end and place.prefix < span.end]):
+                continue
+            key = find_single_key(inside, version)
+            if key is None and notice.is_awaited:
+                raise _make_awaited_error(notice, f"bucket {row.name}")
+            if key is None or not await read_present(self._meta, row, key, version, deadline=deadline):
+                await self._ask(notice, row, inside, version, deadline)
+
+    async def require_buckets(self, name: str, *, deadline: float) -> None:
+        for notice in self._meta.view.restore_targets().notices:
+            if notice.place.lack is Lack.BUCKETS and notice.place.overlaps(name):
+                raise _make_awaited_error(notice, f"bucket {name}" if name else "a bucket")
+        federation = self._meta.view.federation()
+        if federation is None or not federation.own.seeding or federation.own.witness or self._has_all_buckets:
+            return
+        sources = [peer for peer in federation.peers() if not peer.seeding and peer.state is not RegionState.FENCED]
+        for source in sources:
+            with suppress(Unavailable):
+                if await self._has_same_accounts(source, deadline=self._limit(deadline)):
+                    unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
+                    await self._meta.refresh_view(deadline=deadline)
+                    self._has_all_buckets = all(self._meta.view.bucket(bucket.name) for bucket in unsettled)
+                    break
+        if sources and not self._has_all_buckets:
+            message = f"region {federation.own.name} has just joined, and does not know all buckets yet"
+            raise Unavailable("geo.not_here_yet", message, hint="try again, or send the request to another region")
+
+    async def _ask(
+        self, notice: RestoreNotice, row: BucketRow, spans: Sequence[KeySpan], version: int, deadline: float
+    ) -> None:
+        request = AskRestored(
+            bucket=row.name,
+            identity=self._meta.view.shared_bucket_id(row.name),
+            starts=tuple(span.start for span in spans),
+            ends=tuple(span.end for span in spans),
+            version=version,
+            is_awaited=notice.is_awaited,
+        )
+        try:
+            answer = await self._links.ask(notice.region, request, deadline=self._limit(deadline))
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            message = f"region {notice.region.name} restores bucket {row.name}, and cannot be asked what is missing"
+            raise Unavailable(NOT_HERE_YET, message, hint="try again; if it is lost, fail it over") from error
+        if answer.code:
+            error = MissingObject(answer.code, f"in region {notice.region.name}, {answer.message}")
+            raise error.with_headers(answer.headers)
+
+    async def _report_missing(self, asking: Region, ask: AskRestored) -> RestoredAnswer:
+        view, deadline = self._meta.view, self._context.clock.monotonic() + LOCAL_SECONDS
+        row = require_shared_bucket(view, asking, ask.bucket, ask.identity)
+        spans = [KeySpan(start=start, end=end) for start, end in zip(ask.starts, ask.ends, strict=False)]
+        try:
+            if restores := find_restores(view, self._context.restores, row.name):
+                await restores.require_complete(row, spans, ask.version, deadline=deadline)
+        except Unavailable as error:
+            if error.code not in {NOT_HERE_YET, OBJECT_LOST}:
+                raise
+            headers = error.headers if isinstance(error, MissingObject) else b""
+            return RestoredAnswer(code=error.code, message=error.message, headers=headers)
+        key = find_single_key(spans, ask.version) if ask.is_awaited else None
+        if key is not None and (found := await read_present(self._meta, row, key, ask.version, deadline=deadline)):
+            message = f"object {key!r} exists, but it has yet to be replicated"
+            return RestoredAnswer(code=NOT_HERE_YET, message=message, headers=found.headers)
+        return RestoredAnswer()
+
+    def _limit(self, deadline: float) -> float:
+        return min(deadline, self._context.clock.monotonic() + ASK_SECONDS)
+
+
+def _make_awaited_error(notice: RestoreNotice, subject: str) -> Unavailable:
+    message = f"{subject} may lack what restore {job_name(notice.place.job)} writes in region {notice.region.name}"
+    return Unavailable(NOT_HERE_YET, message, hint="try again, or send the request to that region")
