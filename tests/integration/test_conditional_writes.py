@@ -70,10 +70,12 @@ def with_worker(cluster):
 def test_workers_forward_conditional_writes_and_no_others(tmp_path):
     with federation(tmp_path) as world, with_worker(world.clusters["us"]):
         eu, us, bucket = world.s3["eu"], world.s3["us"], world.bucket("locks")
-        until("us takes writes", lambda: us.put_object(Bucket=bucket, Key=os.urandom(8).hex(), IfNoneMatch="*"))
         until(
-            "its worker serves",
-            lambda: us.get_bucket_location(Bucket=bucket) and count_forwarded(world, "GetBucketLocation"),
+            "the worker of us takes requests",
+            lambda: (
+                us.put_object(Bucket=bucket, Key=os.urandom(8).hex(), IfNoneMatch="*")
+                and count_forwarded(world, "PutObject")
+            ),
         )
         before = count_forwarded(world, "PutObject")
 

@@ -93,8 +93,8 @@ def test_every_reader_fails_instead_of_omitting_an_object(tmp_path, harm, code, 
         upload = s3.create_multipart_upload(Bucket="copies", Key="parts")["UploadId"]
         with pytest.raises(ClientError, match=s3_code):
             s3.upload_part_copy(Bucket="copies", Key="parts", UploadId=upload, PartNumber=1, CopySource=source)
-        job = company.do("object", "cp", "-r", "dwd://homes/ann/", "dwd://copies/", "--no-wait", "--yes")["job"]
-        until("the copy waits", lambda: "restore" in company.do("job", "show", job)["blocker"])
+        copied = dwctl("object", "cp", "-r", "dwd://homes/ann/", "dwd://copies/", "--yes").exits(1)
+        assert (code in copied.err, list_keys(s3, "copies")) == (True, [])
 
         until("the mirror has met the gap", lambda: "restore" in str(company.do("job", "show", mirror["job"])))
         assert set(KEYS) <= set(list_keys(s3, "mirrored"))
