@@ -121,13 +121,15 @@ def mount_server(root: Path, disks: int) -> Iterator[Server]:
 
 
 @pytest.mark.parametrize(
-    ("disks", "losses"), [(4, 1), (2, 2), (4, 4), (12, 12)], ids=["first_of_4", "each_of_2", "each_of_4", "each_of_12"]
+    ("disks", "lost"),
+    [(4, slice(1)), (2, slice(2)), (4, slice(4)), (12, slice(4)), (12, slice(4, 8)), (12, slice(8, 12))],
+    ids=["first_of_4", "each_of_2", "each_of_4", "1_to_4_of_12", "5_to_8_of_12", "9_to_12_of_12"],
 )
-def test_same_command_brings_the_store_back_when_a_disk_is_replaced(tmp_path: Path, disks: int, losses: int) -> None:
+def test_same_command_brings_the_store_back_when_a_disk_is_replaced(tmp_path: Path, disks: int, lost: slice) -> None:
     with mount_server(tmp_path, disks) as server:
-        for disk in server.disks[:losses]:
+        for disk in server.disks[lost]:
             with server.serve() as process:
-                if disk == server.disks[0]:
+                if not server.objects:
                     server.s3.create_bucket(Bucket="photos")
                     verdict = server.dwctl("what-if", "--metadata-disk", "n1").json["verdict"]
                     assert verdict["outcome"] == "recoverable", verdict

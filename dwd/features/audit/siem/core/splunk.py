@@ -8,7 +8,8 @@ Hazard: unless the token has indexer acknowledgment, a success says only that th
 from __future__ import annotations
 
 from collections.abc import Sequence
-from uuid import NAMESPACE_URL, uuid5
+from hashlib import sha256
+from itertools import pairwise
 
 from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core.events import ecs_event, json_line, json_object
@@ -18,6 +19,7 @@ _ACCEPTED_CODES = (0, 24, 25)
 """The response codes that mean success. 24 and 25 warn of a nearly full queue, but the events are accepted."""
 _BAD_EVENT_CODES = (6, 12, 13, 15)
 _GATEWAY_ERRORS = (502, 503, 504)
+_GUID_BOUNDS = (0, 8, 12, 16, 20, 32)
 _MEANINGS = {
     1: "the token is disabled",
     4: "the token is invalid",
@@ -32,11 +34,12 @@ def path(_: Sink) -> str:
 
 
 def headers(sink: Sink, secret: str) -> dict[str, str]:
-    channel = uuid5(NAMESPACE_URL, f"dwd:{sink.name}:{sink.changed_unix_ms}")
+    digits = sha256(f"{sink.name}:{sink.changed_unix_ms}".encode()).hexdigest()
+    channel = "-".join(digits[start:end] for start, end in pairwise(_GUID_BOUNDS))
     return {
         "Authorization": f"Splunk {secret}",
         "Content-Type": "application/json",
-        "X-Splunk-Request-Channel": str(channel),
+        "X-Splunk-Request-Channel": channel,
     }
 
 
