@@ -19,6 +19,8 @@ from dwd.base.errors import Corrupt, VersionRefused
 FORMAT = b"\x01"
 FORMAT_WITH_MORE = b"\x02"
 CONTENT_TYPE_DEFAULT = "application/octet-stream"
+EDITS, EDITS_SEARCH_BYTES = "edits", b'"edits":['
+"""The field of `more` that records edits, and the bytes by which to find it."""
 
 
 class HeaderParts(NamedTuple):

@@ -14,7 +14,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions, VersionsAnswer
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.net.middleware.current import has_current_request, record_audit_change
+from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said, legal_hold_keys, retention_keys
 from dwd.objects.attribution import identify_writer
@@ -37,6 +37,7 @@ from dwd.objects.consistency import (
     sync_strong_key,
 )
 from dwd.objects.context import Context, collect_yielding, listing_headers, object_info, propose, require_object
+from dwd.objects.core.edits import record_edit, record_lock_edit
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import version_name
 from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
@@ -213,12 +214,18 @@ def _build_update(
         require_class_kept(classification, caller, row, changed, context.clock.unix_ms())
         if context.screen is not None:
             context.screen.admit_tags(bucket.name, row.key, changed)
+    headers = record_edit(row.headers, encode_headers(changed), identify_writer(caller), context.clock.unix_ms())
+    return build_description(row, headers, bucket)
+
+
+def build_description(row: ObjectRow, headers: bytes, bucket: BucketRow) -> DescribeObject:
+    """Builds the command that gives the version these headers, unless it has changed since `row` was read."""
     return DescribeObject(
         bucket=bucket.name,
         key=row.key,
         bucket_epoch=bucket.epoch,
         version=row.version,
-        headers=encode_headers(changed),
+        headers=headers,
         seen=row.changed,
     )
 
@@ -260,32 +267,38 @@ async def lock_version(
         hold=hold,
         bypass=bypass,
     )
-    locked = await _commit_lock(context, access.row, command, deadline)
+    locked = await _commit_lock(context, caller, access.row, command, deadline)
     await end_write(majority, locked)
     answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=locked), deadline=deadline)
     return object_info(require_object(answer, bucket, key, version))
 
 
-async def _commit_lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
-    """Commits the lock and returns the version's internal id. Records the old and new lock in the audit log."""
-    query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
-    compares = has_current_request()
+async def _commit_lock(context: Context, caller: Caller, row: BucketRow, command: LockVersion, deadline: float) -> int:
+    """Commits the lock and returns the version's internal id.
 
-    def build_command(current: BucketRow) -> LockVersion:
-        return replace(command, bucket_epoch=current.epoch, replaces=before if compares else None)
-
+    It first records the editor for an undo, which is harmless if the lock is then refused. The audit log gets the old
+    and the new lock.
+    """
+    query, writer = HeadObject(bucket=row.name, key=command.key, version=command.version), identify_writer(caller)
     while True:  # until the deadline
-        if has_current_request() and (old := (await context.meta.read(query, deadline=deadline)).object):
-            before = old.lock
+        old = (await context.meta.read(query, deadline=deadline)).object
+        before = old.lock if old else Lock()
+        after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
         try:
-            receipt = await propose(context, row, build_command, deadline=deadline)
+            if old and not old.marker and after != before:
+                headers = record_lock_edit(old.headers, before, writer, context.clock.unix_ms())
+                await propose(context, row, partial(build_description, old, headers), deadline=deadline)
+            receipt = await propose(context, row, partial(_build_lock, command, before), deadline=deadline)
         except Conflict as error:
             if error.code != "meta.object_changed":
                 raise
         else:
-            after = replace(command.retention or before, hold=before.hold if command.hold is None else command.hold)
             record_audit_change("lock", _describe_lock(before), _describe_lock(after))
             return receipt.version_id
+
+
+def _build_lock(command: LockVersion, before: Lock, bucket: BucketRow) -> LockVersion:
+    return replace(command, bucket_epoch=bucket.epoch, replaces=before)
 
 
 def _describe_lock(lock: Lock) -> str:

@@ -223,6 +223,19 @@ def test_user_restores_files_from_the_trash(company, browser):
     assert examine(tab, "user trash") == []
     press(tab, "Restore 2 deleted files")
     expect(tab.locator("tbody tr")).to_have_count(1)
-    press(tab, "Restore notes.txt")
+    tab.get_by_role("button", name="Restore notes.txt").dblclick()
     until("the content is back", lambda: s3.get_object(Bucket="drafts", Key="notes.txt")["Body"].read() == b"good")
     assert s3.list_objects_v2(Bucket="drafts")["KeyCount"] == 3
+    expect(tab.get_by_text("A file of this name exists")).to_have_count(0)
+
+    names = [f"work/{number:03}" for number in range(151)]  # more than a page, and the last is deleted on purpose
+    for body, uploaded in ((b"first", names), (b"second", names[:-1])):
+        for name in uploaded:
+            s3.put_object(Bucket="drafts", Key=name, Body=body)
+        s3.delete_objects(Bucket="drafts", Delete={"Objects": [{"Key": name} for name in uploaded]})
+    tab.goto(f"{company.origin}/ui/buckets/drafts/trash?prefix=work/")
+    expect(tab.get_by_role("button", name="Restore 151 deleted files")).to_be_visible()
+    press(tab, "Restore 150 deleted files")
+    expect(tab.get_by_text("Restored 150 files.")).to_be_visible(timeout=60_000)
+    restored = s3.list_objects_v2(Bucket="drafts", Prefix="work/")["Contents"]
+    assert [(row["Key"], row["Size"]) for row in restored] == [(name, len(b"second")) for name in names[:-1]]

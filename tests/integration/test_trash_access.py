@@ -34,6 +34,10 @@ def list_tokens(company):
     return {entry["key"]: quote(f"{entry['id']}:{entry['key']}") for entry in entries}
 
 
+def restore_folder(user, page):
+    return user.post(page, action="restore-folder", since="1h").status
+
+
 def test_user_restores_only_what_they_may_read_and_write(company):
     put_and_delete(company, "both-earlier")
     tokens, own, arn = list_tokens(company), f"both{MARKUP_KEY.replace('/', '')}\n", "arn:aws:s3:::shared"
@@ -68,7 +72,8 @@ def test_user_restores_only_what_they_may_read_and_write(company):
     assert re.findall(r'name="selected.1" value="(.*?)"', ann.get(PAGE).html) == [tokens[own]]
     assert ann.get(f"{PAGE}?prefix=both/").status == ann.get("/ui/buckets/payroll/trash").status == 403
     assert [restore(key) for key in ("read", "write", "both-tagged", "both-earlier")] == [403, 404, 404, 404]
-    assert [restore(own), restore(own)] == [200, 409]
+    assert [restore(own), restore(own)] == [200, 200]
+    assert restore_folder(ann, PAGE) == 200
     assert [row["Key"] for row in company.s3.list_objects_v2(Bucket="shared")["Contents"]] == [own]
     assert "selected.1" not in ann.get(PAGE).html
 
@@ -89,6 +94,8 @@ def test_next_user_of_a_name_neither_sees_nor_restores_the_leavers_files(company
         ann.post(page, action="restore", **{"selected.1": tokens[f"ann/{key}"]}).status for key in ("payslip", "notes")
     ]
     assert statuses == [404, 200]
+    assert restore_folder(ann, page) == 200
+    assert [row["Key"] for row in company.s3.list_objects_v2(Bucket="shared")["Contents"]] == ["ann/notes"]
 
 
 def test_removing_protection_waits_on_every_route(company, tmp_path):

@@ -201,7 +201,9 @@ def test_trash_undoes_a_bucket_of_two_regions(world, is_strong):
     wanted = write_every_layout(world, bucket)
     undo = ("undo", bucket, "--since", format_instant(clock.unix_ms()), "--key", key["id"])
     for name in ("note", *wanted):
-        if name.startswith("sealed"):
+        if name == "plain10" and not is_strong:
+            thief.put_object_tagging(Bucket=bucket, Key=name, Tagging={"TagSet": [{"Key": "expire", "Value": "now"}]})
+        elif name.startswith("sealed"):
             thief.delete_object(Bucket=bucket, Key=name)
         else:
             thief.put_object(Bucket=bucket, Key=name, Body=b"pay")
@@ -210,6 +212,21 @@ def test_trash_undoes_a_bucket_of_two_regions(world, is_strong):
         world.dwctl(region, *undo, "--check").good()
         assert read_bucket(world, region, bucket) == wanted
         assert "Status" not in s3.get_bucket_versioning(Bucket=bucket)
+        if not is_strong:  # it offers no tagging
+            until(
+                "the tag is gone",
+                lambda s3=s3: "expire" not in str(s3.get_object_tagging(Bucket=bucket, Key="plain10")),
+            )
+
+
+def test_objects_behind_delete_markers_are_restored_in_both_regions(world):
+    s3, bucket = world.s3["eu"], world.bucket("hidden")
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    wanted = write_every_layout(world, bucket)
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in wanted]})
+    world.dwctl("eu", "trash", "restore", bucket, "--yes").good()
+    assert read_bucket(world, "eu", bucket) == wanted
+    until("the other region has them", lambda: read_bucket(world, "us", bucket) == wanted)
 
 
 def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
@@ -232,7 +249,7 @@ def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     world.dwctl("eu", "keyring", "disable", "named", "--yes").good()
     assert "named key named is disabled" in str(world.dwctl(*undo, "--overwrite", "--yes"))
     world.dwctl("eu", "keyring", "enable", "named").good()
-    world.dwctl(*undo, "--overwrite", "--yes").good()
+    assert "may have replaced" in str(world.dwctl(*undo, "--overwrite", "--yes"))
     assert read_bucket(world, "us", bucket) == read_bucket(world, "eu", bucket) == wanted | {"plain10": b"honest"}
     assert "may have replaced" in str(world.dwctl(*undo, "--check"))
     world.dwctl(*undo, "--check", "--force").good()

@@ -63,7 +63,7 @@ def _print_keys(client: Client, sink: Output, arguments: dict[str, str]) -> None
     while True:
         page = client.ask(client.undo.ListUndoKeys, request, seconds=PAGE_SECONDS)
         for entry in page.keys:
-            sink.print_result(as_document(entry), f"{entry.outcome:<13} {escape_invisible(entry.key)}")
+            sink.print_result(as_document(entry), f"{entry.outcome:<14} {escape_invisible(entry.key)}")
         if page.next_after <= request.after:
             return
         request.after = page.next_after

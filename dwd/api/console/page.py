@@ -109,6 +109,8 @@ class Done:
     go_to: str = ""
     secret: str = field(default="", repr=False)
     """A secret that the page shows once to this user, in its `#secret` element."""
+    repeat_with: Mapping[str, str] = field(default_factory=dict)
+    """If a user's action is unfinished, the fields with which the browser submits its form again."""
 
 
 @frozen

@@ -10,6 +10,7 @@ from dwd.meta.core.shard.trash.commands import TrashEntry
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.objects.context import version_id
+from dwd.objects.restore_plan import list_offers, preview
 from dwd.objects.trash_entries import format_cursor, format_entry_id, parse_cursor
 from dwd.pb.admin.v1 import trash_pb2 as pb
 from dwd.pb.admin.v1 import trash_pb2_grpc
@@ -51,7 +52,12 @@ class TrashServicer(trash_pb2_grpc.TrashServicer):
         page = await selection.read_page(
             created, parse_cursor(request.after), min(request.limit or PAGE_ENTRIES, PAGE_ENTRIES)
         )
+        offers = []
+        if request.plan:
+            steps, is_whole = await preview(self._context.meta, self._context.clock, selection.build_scope(created))
+            offers = [pb.RestoreOffer(**offer._asdict()) for offer in list_offers(steps, is_whole=is_whole)]
         return pb.ListTrashEntriesReply(
+            offers=offers,
             entries=map(_describe_entry, page.entries),
             next_after=format_cursor(page.next),
             bucket_id=hex_id(created),

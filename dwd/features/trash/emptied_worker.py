@@ -10,26 +10,27 @@ from collections import Counter
 from dataclasses import replace
 
 from dwd.api.admin.points import SYSTEM_BUCKETS
-from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.context import FeatureContext
 from dwd.features.trash.core.emptying import (
     ALERT_MS,
+    IN_FLIGHT_MS,
     OBJECTS_MIN,
-    PAUSE_MS,
     Decline,
     Emptying,
     ObjectCount,
     add_occasion,
+    find_start_ms,
 )
 from dwd.features.trash.signals import EMPTIED
 from dwd.features.trash.survey import get_survey
-from dwd.meta.core.shard.queries import ListObjects, ListVersions
-from dwd.meta.core.shard.trash.commands import Cause, ListTrash
+from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.records import Records
-from dwd.meta.trash.client import Trash
+from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.objects.restore_plan import Scope, preview
 from dwd.runtime.observability.metrics import Reading
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
@@ -41,7 +42,6 @@ SECONDS_PER_ROW = 0.005
 """The pause for each usage row or listed object. It keeps the cost of sampling below a hundredth of a core."""
 REMOTE_SECONDS = 120.0
 LISTED_MAX = 1_000
-SEARCHED_PAGES_MAX = 10
 REFILLED_SHARE = 0.75
 
 
@@ -132,32 +132,15 @@ class EmptiedBucketWorker:
         """Returns a time just before the first deletion, so that an undo keeps the uploads that preceded it."""
         has_remote_shards = not all(map(self._meta.position, self._meta.holders(bucket)))
         earliest_ms = decline.earliest_ms - (int(REMOTE_SECONDS * 1000) if has_remote_shards else 0)
-        if self._is_versioned(bucket):
-            # A bucket that was too large to count may have been shrinking for long.
-            earliest_ms = earliest_ms if decline.objects < LISTED_MAX else earliest_ms - ALERT_MS
-            page = await self._meta.list_versions(ListVersions(bucket=bucket), deadline=self._deadline())
-            markers = [stamp_ms(row.modified) for row in page.versions if row.marker and row.latest]
-            if recent := sorted(at for at in markers if at >= earliest_ms):
-                middle_ms = recent[len(recent) // 2]
-                first_ms = next(at for at in recent if at >= middle_ms - PAUSE_MS) - 1
-                return min(first_ms, decline.since_ms) if page.truncated else first_ms
-            earliest_ms = decline.earliest_ms
-        first = await self._find_first_deletion(bucket, stamp_from_unix_ms(earliest_ms))
-        return earliest_ms if first is None else stamp_ms(first) - 1
-
-    async def _find_first_deletion(self, bucket: str, since: Stamp) -> Stamp | None:
-        """Searches the trash. Returns None if it has no deletion since then, or too many entries to read."""
-        created = max((total.created for total in self._survey.list_totals() if total.bucket == bucket), default=None)
-        if created is None:
-            return None
-        query, deletions = ListTrash(bucket=bucket, created=created, since=since, by_time=True), list[Stamp]()
-        for _ in range(SEARCHED_PAGES_MAX):
-            page = await Trash(self._meta, self._clock).page(query)
-            deletions += (entry.removed for entry in page.entries if entry.cause is not Cause.OVERWRITE)
-            if page.next is None:
-                return min(deletions, default=None)
-            query = replace(query, after=page.next)
-        return None
+        if self._is_versioned(bucket) and decline.objects >= LISTED_MAX:
+            earliest_ms -= ALERT_MS  # a bucket that was too large to count may have been shrinking for long
+        row = self._meta.view.bucket(bucket) or next(iter(list_deleted_buckets(self._meta.view, bucket)), None)
+        if row is None:
+            return decline.earliest_ms - IN_FLIGHT_MS
+        scope = Scope(bucket=bucket, created=row.created, since=stamp_from_unix_ms(earliest_ms - IN_FLIGHT_MS))
+        steps, is_whole = await preview(self._meta, self._clock, scope)
+        deletions = [(stamp_ms(step.row.modified), stamp_ms(step.removed)) for step in steps if not step.is_overwrite]
+        return find_start_ms(deletions, decline, earliest_ms, is_whole=is_whole)
 
     def _is_versioned(self, bucket: str) -> bool:
         row = self._meta.view.bucket(bucket)

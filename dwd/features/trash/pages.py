@@ -9,9 +9,10 @@ from dwd.api.console.pages.lists import ROWS
 
 async def _load_entries(view: View) -> Values:
     bucket, prefix, after = (view.arguments[name] for name in ("bucket", "prefix", "after"))
-    page = await view.read("Trash/ListTrashEntries", bucket=bucket, prefix=prefix, after=after, limit=ROWS)
+    page = await view.read("Trash/ListTrashEntries", bucket=bucket, prefix=prefix, after=after, limit=ROWS, plan=True)
     return {
         "rows": page.entries,
+        "offers": page.offers,
         "note": page.note,
         "first": with_query(view.path, prefix=prefix) if after else "",
         "later": with_query(view.path, prefix=prefix, after=page.next_after) if page.next_after else "",

@@ -12,7 +12,6 @@ from dwd.base.ids import Stamp, hex_id, stamp_from_unix_ms, stamp_ms
 from dwd.base.instants import parse_time
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import counted, format_bytes, format_instant
-from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.shard.trash.commands import ListTrash, TrashCursor, TrashId, TrashPage
@@ -23,6 +22,7 @@ from dwd.objects.bulk_delete.core.spec import DeleteSpec
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.bulk_delete.walk import read_latest_shard_time
 from dwd.objects.core.names import BUCKET_NAME, KEY
+from dwd.objects.restore_plan import Scope
 from dwd.objects.trash_entries import format_entry_id, parse_entry_id
 
 PAGE_ENTRIES = 1_000
@@ -57,7 +57,7 @@ class Selection:
         self.bucket, self._bucket_id = arguments.get("bucket", ""), arguments.get("bucket_id", "")
         self.prefix, self.exact = arguments.get("prefix", ""), parse_flag(arguments, "exact")
         self.entry: TrashId | None = parse_entry_id(arguments["entry"]) if "entry" in arguments else None
-        self._since = 0
+        self._since, self._replaces = 0, parse_flag(arguments, "replace")
         if "since" in arguments:
             self._since = stamp_from_unix_ms(parse_time(arguments["since"], clock.unix_ms(), code=_CODE))
         BUCKET_NAME.check(self.bucket)
@@ -91,6 +91,17 @@ class Selection:
             "objects.no_such_bucket", f"bucket {name} neither exists nor is in the trash", hint="see `dwctl trash list`"
         )
 
+    def build_scope(self, created: Stamp) -> Scope:
+        return Scope(
+            bucket=self.bucket,
+            created=created,
+            prefix=self.prefix,
+            exact=self.exact,
+            entry=self.entry,
+            since=self._since,
+            replaces=self._replaces,
+        )
+
     async def read_page(self, created: Stamp, after: TrashCursor | None, limit: int) -> TrashPage:
         query = ListTrash(
             bucket=self.bucket,
@@ -106,7 +117,7 @@ class Selection:
 
     async def measure(self, buckets: Sequence[Stamp]) -> Amount:
         """Counts the entries in the buckets with these creation times. Raises NotFound if there are none."""
-        if self.prefix or self._since:
+        if self.prefix:
             amount = await self._count_pages(list(buckets))
         else:
             totals = [total for total in await self.trash.totals(self.bucket) if total.created in buckets]
@@ -137,12 +148,10 @@ class Selection:
             (each for each in list_deleted_buckets(view, self.bucket) if each.created not in searched), None
         ):
             return f"a deleted bucket of this name has entries: pass --bucket-id {hex_id(other.created)}"
-        if (row := view.bucket(self.bucket)) is None:
+        if view.bucket(self.bucket) is None:
             return ""
         if not self.trash.seconds(self.bucket):
             return f"the bucket keeps no trash: run `dwctl settings set trash.period 7d --bucket {self.bucket}`"
-        if row.versioning is not Versioning.OFF:
-            return "versions behind a delete marker are not in the trash: restore them with `dwctl undo`"
         return ""
 
     async def read_shard_time(self, job: RunningJob) -> Stamp:

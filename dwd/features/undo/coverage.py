@@ -13,6 +13,7 @@ from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.undo.decisions import Selection
 from dwd.features.undo.spec import KIND, UndoSpec
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.trash.commands import GetTrashTotals
@@ -20,6 +21,7 @@ from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.workers.upkeep import UpkeepOptions
+from dwd.objects.access.principals import ROLE
 from dwd.runtime.concurrency import map_concurrent
 
 TOMBSTONE_MS = int(UpkeepOptions().tombstone_hours * 3_600_000)
@@ -110,6 +112,19 @@ async def _was_loss_suspected(dr: DrContext, spec: UndoSpec) -> bool:
     return False
 
 
+async def is_known_writer(dr: DrContext, spec: UndoSpec) -> bool:
+    """Returns False if the undo selects an access key, user or role that does not exist, and that no undo has met."""
+    view = dr.meta.view
+    for _, arguments in await _list_undos(dr, spec.bucket):
+        if (arguments.get("access_key", ""), arguments.get("user", "")) == (spec.access_key, spec.user):
+            return True
+    if spec.access_key:
+        return view.access_key(spec.access_key).key is not None
+    if spec.user.startswith(ROLE):
+        return bool(view.iam_attributes(Entity.ROLE, spec.user.removeprefix(ROLE)))
+    return not spec.user or view.user(spec.user) is not None
+
+
 def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Iterator[str]:
     """Describes the buckets that had this name since the start of the undo, and are still in the trash."""
     for former in list_deleted_buckets(dr.meta.view, spec.bucket):
@@ -119,7 +134,7 @@ def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Ite
 
 
 async def explain_unverifiable(dr: DrContext, selection: Selection, bucket: BucketRow, *, may_hide_loss: bool) -> str:
-    """Returns why a check must fail, although no key shows damage, or an empty string."""
+    """Returns why the undo must fail, although no key shows damage, or an empty string."""
     since = selection.spec.since
     if selection.is_recorded(since):
         return ""

@@ -22,9 +22,9 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.trash.commands import Cause, TrashEntry
 from dwd.objects.at_rest import object_encryption
-from dwd.objects.core.headers import decode_headers
+from dwd.objects.core.edits import Reverted, revert_edits
+from dwd.objects.core.headers import decode_returning_headers
 from dwd.objects.encryption import EncryptionMode
-from dwd.objects.values import ObjectHeaders
 
 NO_END = Stamp(1 << 62)
 _NEVER = Stamp(0)
@@ -37,13 +37,15 @@ class Outcome(StrEnum):
     FROM_TRASH = "from_trash"
     FROM_BACKUP = "from_backup"
     GOES = "goes"
+    EDITS_REVERTED = "edits_reverted"
+    EDITS_STAY = "edits_stay"
     CHANGED_LATER = "changed_later"
     STAYS_DELETED = "stays_deleted"
     UNATTRIBUTED = "unattributed"
     UNRECOVERABLE = "unrecoverable"
 
 
-ACTIONS = frozenset({Outcome.RETURNS, Outcome.FROM_TRASH, Outcome.FROM_BACKUP, Outcome.GOES})
+ACTIONS = frozenset({Outcome.RETURNS, Outcome.FROM_TRASH, Outcome.FROM_BACKUP, Outcome.GOES, Outcome.EDITS_REVERTED})
 
 
 class Decision(NamedTuple):
@@ -64,6 +66,10 @@ class Decision(NamedTuple):
     """Who made the last change that is undone."""
     is_partial: bool = False
     """Whether some destroyed version stays missing even after the key is written."""
+    edited: tuple[ObjectRow, ...] = ()
+    """The versions whose tags or ACL are reverted."""
+    keeps_edits: bool = False
+    """Whether a selected edit of some version cannot be reverted."""
 
     @property
     def needs_write(self) -> bool:
@@ -99,6 +105,9 @@ class Selection:
         if not self.spec.since <= stamp < self.until:
             return False
         return self.spec.selects(writer) or (writer == LIFECYCLE_RULE and self.expiry[0] <= stamp < self.expiry[1])
+
+    def revert_edits(self, row: ObjectRow) -> Reverted:
+        return revert_edits(row.headers, row.lock, self.spec.since, self.selects)
 
 
 class _Removal(NamedTuple):
@@ -167,6 +176,8 @@ class KeyHistory:
         self._missing: list[TrashEntry | SavedVersion] = []
         self._left_missing: Outcome | None = None
         """Why a permanently deleted version does not return."""
+        self._edited: list[ObjectRow] = []
+        self._keeps_edits = False
 
     def add(self, row: ObjectRow) -> None:
         self._latest = self._latest or row
@@ -187,6 +198,15 @@ class KeyHistory:
             removal = self._null_write
         self._add(_Version(saved.content, is_null, saved, removal))
 
+    def add_edited(self, row: ObjectRow) -> None:
+        reverted = self._selection.revert_edits(row)
+        self.has_matched |= reverted.has_matched
+        if self._selection.selects(row.modified, read_writer(row.headers)):
+            return  # the whole version is undone
+        self._keeps_edits |= reverted.is_partial
+        if reverted.headers != row.headers and len(self._edited) < MISSING_MAX:
+            self._edited.append(row)
+
     def add_deletion(self, stamp: Stamp) -> None:
         if stamp >= self._selection.until:
             self._since_start = self._since_start or Outcome.CHANGED_LATER
@@ -206,8 +226,16 @@ class KeyHistory:
                 is_trashed = isinstance(missing[0], TrashEntry)
                 decision = Decision(self.key, Outcome.FROM_TRASH if is_trashed else Outcome.FROM_BACKUP)
             elif self._left_missing:
-                return Decision(self.key, self._left_missing)
-        return decision and decision._replace(missing=missing, writer=self._writer, is_partial=is_partial)
+                decision, is_partial = Decision(self.key, self._left_missing), False
+            elif self._edited or self._keeps_edits:
+                decision = Decision(self.key, Outcome.EDITS_REVERTED if self._edited else Outcome.EDITS_STAY)
+        return decision and decision._replace(
+            missing=missing,
+            writer=self._writer,
+            is_partial=is_partial,
+            edited=tuple(self._edited),
+            keeps_edits=self._keeps_edits,
+        )
 
     def _add(self, version: _Version) -> None:
         stamp, writer = version.content.modified, read_writer(version.content.headers)
@@ -254,6 +282,8 @@ class KeyHistory:
                 self._left_missing = Outcome.UNRECOVERABLE
             elif len(self._missing) < MISSING_MAX:
                 self._missing.append(record)
+                if isinstance(record, TrashEntry):
+                    self.add_edited(record.object)
         elif self._is_unattributed(removal.stamp, removal.by) and not self._returns_as_copy(version):
             self._left_missing = self._left_missing or Outcome.UNATTRIBUTED
 
@@ -280,13 +310,24 @@ class KeyHistory:
             if version.is_null:
                 self._undone_null = stamp
             return
-        self._target = self._target or version
+        self._target = self._target or self._without_edits(version)
         if writer.user == UNDO_USER:
             self._awaited = writer
         else:
             self._is_settled = True
             if self._is_unattributed(stamp, writer):
                 self._remark = Outcome.UNATTRIBUTED
+
+    def _without_edits(self, version: _Version) -> _Version:
+        if not isinstance(row := version.content, ObjectRow):
+            return version
+        reverted = self._selection.revert_edits(row)
+        self._keeps_edits |= reverted.is_partial
+        return (
+            version
+            if reverted.headers == row.headers
+            else version._replace(content=replace(row, headers=reverted.headers))
+        )
 
     def _stop_awaiting(self) -> None:
         """Handles an earlier undo whose source is in no record. A recent one from a backup may be a bad change."""
@@ -373,11 +414,6 @@ class KeyHistory:
 def _is_back(version: _Version) -> bool:
     """Returns whether a destroyed version has returned from the trash under its own ID."""
     return isinstance(version.record, TrashEntry) and bool(version.record.restored) and not version.is_null
-
-
-def decode_returning_headers(encoded: bytes) -> ObjectHeaders:
-    """Decodes the headers that a version keeps when it returns."""
-    return replace(decode_headers(encoded), restored_until_ms=0, origin=None, lock=None)
 
 
 def _look_alike(current: ObjectRow | None, wanted: ObjectRow | Content | None) -> bool:

@@ -2,7 +2,7 @@
 
 Invariants:
 * What it replaces stays as a version or in the trash, so another undo can take it back (see `coverage.Keeping`).
-* It fails while it knows of a destroyed object that is missing, or of a change that it cannot attribute.
+* It fails unless everything is back. `force` accepts only what it can neither verify nor change.
 * All its versions have one timestamp, from the start of the job. A later write in any region therefore stays the
   latest, even if it arrives after the key was reverted. Earlier writes of other regions are awaited first. A bucket
   without versions resolves such a late write as a conflict between regions.
@@ -11,15 +11,15 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 
 from dwd.base.crdt.clock import SKEW_MS_MAX, dot_at
-from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, NotFound, SafetyRefused, Unavailable
 from dwd.base.ids import JobId, RegionId, Stamp, job_name, stamp_from_unix_ms, stamp_ms
 from dwd.base.json_form import from_json, to_json
-from dwd.base.units import UNIX_MS_MAX, format_instant, join_first_few
+from dwd.base.units import DAY_MS, UNIX_MS_MAX, format_instant, join_first_few
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
@@ -39,15 +39,16 @@ from dwd.features.undo.planner import (
     open_scanner,
     plan_undo,
 )
-from dwd.features.undo.reverter import Reverter
+from dwd.features.undo.reverter import Reverter, revert_edits
 from dwd.features.undo.scan import Scanner
-from dwd.features.undo.settings import review_settings
+from dwd.features.undo.settings import SettingsReview, review_settings
 from dwd.features.undo.spec import KIND, UNDO_USER, parse_spec
 from dwd.features.undo.tally import Tally
 from dwd.meta.core.control.documents import SUSPENDED, VERSIONING
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
+from dwd.meta.core.shard.trash.commands import TrashEntry
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
@@ -58,6 +59,8 @@ from dwd.objects.bulk_delete.job import PendingSenders
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.bulk_delete.walk import LOOK_SECONDS, read_latest_shard_time, wait_for_older_objects
 from dwd.objects.documents import store_document
+from dwd.objects.expiration import is_expiring
+from dwd.objects.restore_steps import describe_expiry
 from dwd.objects.setting_history import hash_setting
 from dwd.objects.trash import restore_bucket
 from dwd.runtime.pacing import Pacer
@@ -81,6 +84,8 @@ class _Cursor:
     may_hide_loss: bool = False
     damage: list[str] = field(default_factory=list)
     """Where the backup may lack objects or changes."""
+    expiring: int = 0
+    """How many of the returned versions a lifecycle rule may expire again within a day."""
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
@@ -198,6 +203,12 @@ class _Undo:
                 if decisions is None:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
                     return
+                if not self._spec.check:
+                    edited = [row for decision in decisions for row in decision.edited]
+                    await revert_edits(self._dr, bucket, scanner.selection, edited)
+                    cursor.expiring += sum(map(self._count_expiring, decisions))
+                    if any(len(decision.edited) == MISSING_MAX for decision in decisions):
+                        return
                 cursor.tally.add(decisions)
                 damage = scanner.describe_damage(names_keys=may_name_keys(self._dr, bucket.name))
                 cursor.damage = list(dict.fromkeys((*cursor.damage, *damage)))[:DAMAGE_LINES_MAX]
@@ -208,6 +219,21 @@ class _Undo:
                 if not page.is_last:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
                 began = clock.monotonic()
+
+    def _count_expiring(self, decision: Decision) -> int:
+        now_ms = self._dr.clock.unix_ms()
+        rows = [
+            (entry.object, stamp_ms(entry.object.modified))
+            for entry in decision.missing
+            if isinstance(entry, TrashEntry)
+        ]
+        return sum(
+            any(
+                is_expiring(self._dr.objects, row, written_ms, now_ms + DAY_MS, is_noncurrent=is_noncurrent)
+                for is_noncurrent in (False, written_ms < now_ms)
+            )
+            for row, written_ms in (*rows, *([(decision.source, now_ms)] if decision.source else ()))
+        )
 
     async def _has_trash_shrunk(self, scanner: Scanner, bucket: BucketRow) -> bool:
         """Tells the scanner if the trash has given way. It would otherwise take an overwritten key for a new one."""
@@ -276,22 +302,37 @@ class _Undo:
                 raise Unavailable(error.code, error.message) from error
             raise
 
+    def _describe_changes(self, cursor: _Cursor, review: SettingsReview) -> Iterator[str]:
+        spec, left = self._spec, [setting.kind for setting in review.changed]
+        yield from cursor.tally.describe(names_keys=may_name_keys(self._dr, spec.bucket), is_done=not spec.check)
+        if not spec.check and (reverted := sorted(self._details.settings.keys() - left)):
+            yield f"settings reverted: {', '.join(reverted)}"
+        if left:
+            yield f"changed settings to review: {', '.join(left)}"
+        if cursor.expiring:
+            yield describe_expiry(cursor.expiring)
+
+    async def _require_known_writer(self, review: SettingsReview) -> None:
+        if not (review.has_matched or self._details.is_forced or await coverage.is_known_writer(self._dr, self._spec)):
+            await _close_trackers(self._sources, self._job)
+            raise NotFound(
+                "undo.unknown_writer",
+                f"found no such key or user, and {self._spec.describe_no_match()}",
+                hint="correct the name, or pass --force if it has been deleted or is no S3 user's",
+            )
+
     async def _conclude(self, cursor: _Cursor, selection: Selection, bucket: BucketRow) -> str:
         """Returns the job's result. Raises Conflict if damage remains or cannot be ruled out."""
         tally, has_backup = cursor.tally, self._details.point is not None
         spec, review = self._spec, await review_settings(self._dr, self._spec)
-        parts = list(tally.describe(names_keys=may_name_keys(self._dr, spec.bucket), is_done=not spec.check))
-        left = [setting.kind for setting in review.changed]
-        if not spec.check and (reverted := sorted(self._details.settings.keys() - left)):
-            parts.append(f"settings reverted: {', '.join(reverted)}")
-        if left:
-            parts.append(f"changed settings to review: {', '.join(left)}")
+        parts = list(self._describe_changes(cursor, review))
         if spec.check and (tally.actions or review.reverted):
             message = f"changes are left to undo: {'; '.join(parts)}"
             raise Conflict("undo.incomplete", message, hint="run the same command without --check")
         has_written = not spec.check and bool(tally.actions or self._details.settings)
         if not (cursor.has_matched or tally.counts):
             parts.append(spec.describe_no_match())
+            await self._require_known_writer(review)
         if blind_spot := coverage.describe_blind_spot(selection, has_backup=has_backup):
             parts.append(blind_spot)
         keeping = coverage.choose_keeping(self._dr, spec, bucket)
@@ -305,10 +346,11 @@ class _Undo:
             self._dr, selection, bucket, may_hide_loss=cursor.may_hide_loss
         ):
             parts.insert(0, doubt)
-        needs_proof = spec.check or not (has_written or has_backup or cursor.has_matched)
+        if tally.keeping_edits:
+            parts.insert(0, doubt := f"keys with edits that an undo cannot revert: {tally.keeping_edits:,}")
         parts[:0] = cursor.damage
         is_damaged = bool(tally.unresolved or former or cursor.damage)
-        if is_damaged or (doubt and needs_proof and not self._details.is_forced):
+        if is_damaged or (doubt and not self._details.is_forced):
             await _close_trackers(self._sources, self._job)
             hint = _DAMAGE_HINT.format(since=format_instant(stamp_ms(spec.since))) if is_damaged else _DOUBT_HINT
             raise Conflict("undo.incomplete", f"the undo is incomplete: {'; '.join(former + parts)}", hint=hint)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, Unavailable
 from dwd.base.frozen import frozen
@@ -22,7 +23,7 @@ from dwd.features.backup.restore.core.items import Item
 from dwd.features.backup.restore.instant import BackupSource
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import BLOCK_SECONDS, encrypt_for_cluster
-from dwd.features.undo.decisions import Decision, decode_returning_headers
+from dwd.features.undo.decisions import Decision
 from dwd.features.undo.spec import UNDO_USER
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteSeen, Precondition, PutObject
@@ -31,7 +32,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.at_rest import Unsealer, choose_protection, object_encryption
 from dwd.objects.attribution import identify_job
 from dwd.objects.context import propose
-from dwd.objects.core.headers import encode_without_writer
+from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.trash import restore_entry
 from dwd.objects.upload import Target, Upload
@@ -81,7 +82,8 @@ async def overwrite_keys(
             )
 
         try:
-            if entry := decision.trashed:
+            if decision.trashed and decision.source:
+                entry = replace(decision.trashed, object=decision.source)
                 await restore_entry(
                     dr.objects, bucket, entry, writer, precondition=condition, over_quota=True, deadline=dr.deadline()
                 )

@@ -270,7 +270,6 @@ def _describe(spec: UndoSpec, keeping: Keeping, point: RecoveryPoint | None, *, 
 
 
 def _list_blind_spots(selection: Selection, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
-    yield "edits to the tags, ACLs and locks of existing versions are not attributed or undone"
     if bucket.object_lock:
         yield "returned versions get the bucket's present default retention: correct that first if it was changed"
     spec, blind_spot = selection.spec, coverage.describe_blind_spot(selection, has_backup=point is not None)

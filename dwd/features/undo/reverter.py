@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import groupby
 
-from dwd.base.errors import Conflict, Unavailable
+from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
@@ -17,24 +17,28 @@ from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.restore.core.items import Item, split_by_size
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import VersionWriter
-from dwd.features.undo.decisions import Decision, decode_returning_headers
+from dwd.features.undo.decisions import Decision, Selection
 from dwd.features.undo.spec import UNDO_USER
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
-from dwd.objects.context import lock_for
-from dwd.objects.core.headers import encode_without_writer
+from dwd.objects.context import lock_for, propose
+from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
+from dwd.objects.versions import build_description
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
 
 BATCH_BYTES = 768 * KIB
 """The most bytes of keys, headers and inline data that one command writes."""
 HEADERS_CACHED = 128
+EDITS_AT_ONCE = 32
 
 
 class Reverter:
@@ -147,6 +151,21 @@ class Reverter:
         if not self._bucket.object_lock:
             return UNLOCKED
         return lock_for(self._dr.objects, self._bucket, key, decode_returning_headers(headers))
+
+
+async def revert_edits(dr: DrContext, bucket: BucketRow, selection: Selection, rows: Sequence[ObjectRow]) -> None:
+    """Reverts the selected edits of those versions that still exist."""
+
+    async def revert(listed: ObjectRow) -> None:
+        query = HeadObject(bucket=bucket.name, key=listed.key, version=listed.version)
+        row = (await dr.meta.read(query, deadline=dr.deadline())).object
+        if row and (headers := selection.revert_edits(row).headers) != row.headers:
+            try:
+                await propose(dr.objects, bucket, partial(build_description, row, headers), deadline=dr.deadline())
+            except (Conflict, NotFound) as error:  # a client has changed it, so the page is read again
+                raise Unavailable(error.code, error.message) from error
+
+    await for_each_concurrent(rows, revert, at_once=EDITS_AT_ONCE)
 
 
 @lru_cache(HEADERS_CACHED)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import AsyncExitStack, aclosing
+from contextlib import aclosing
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -15,17 +15,15 @@ from dwd.features.backup.repository.tree_reader import describe_keys
 from dwd.features.undo import streams
 from dwd.features.undo.archive import Archive
 from dwd.features.undo.decisions import NO_END, Decision, KeyHistory, Selection
-from dwd.features.undo.streams import Deletion, Event, Stream
 from dwd.meta.core.shard.commands import BATCH_MAX
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.trash.commands import TrashEntry
+from dwd.meta.core.shard.trash.commands import ListTrash, TrashEntry
+from dwd.objects.history import Deletion, Edited, Event, History, Stream
 
 COMPARED_MAX = 2_000
 """The most keys that are examined for one page."""
 ONE_KEY_PAGE = 32
-_RANKS: dict[type, int] = {Deletion: 0, ObjectRow: 1, TrashEntry: 2, SavedVersion: 3, type(None): 4}
-"""The order of events with one timestamp. The first record of a version is used."""
 
 
 class Page(NamedTuple):
@@ -58,7 +56,7 @@ class Scanner:
                 if history and (history.key != event.key or not event.stamp):
                     if decision := self._decide(history):
                         decisions.append(decision)
-                        writes += 1 + len(decision.missing)
+                        writes += 1 + len(decision.missing) + len(decision.edited)
                     after, compared, history = history.key, compared + 1, None
                 if event.fact:
                     history = history or self._begin(event.key, self.selection)
@@ -106,48 +104,25 @@ class Scanner:
         self.may_hide_loss |= history.may_hide_loss
         return history.decide(has_backup=self._backup is not None and self._is_backup_complete(history.key))
 
-    async def _merge(self, selection: Selection, after: str, limit: int) -> Stream:
+    def _merge(self, selection: Selection, after: str, limit: int) -> Stream:
         """Merges the streams. Without a backup, it reads only recent versions, and the latest of each changed key."""
-        dr, spec = self._dr, selection.spec
-        query = ListVersions(bucket=spec.bucket, prefix=spec.prefix, after_key=after, limit=limit, since=spec.since)
-        sources = [streams.iter_versions(dr, replace(query, since=0) if self._backup else query)]
-        if selection.created:
-            sources.append(streams.iter_versions(dr, replace(query, tombstones=True)))
-            sources.append(streams.iter_trash(dr, selection, after, limit))
+        spec = selection.spec
+        bucket, prefix = spec.bucket, spec.prefix
+        history = History(self._dr.meta, self._dr.clock, bucket, prefix)
+        query = ListVersions(bucket=bucket, prefix=prefix, after_key=after, limit=limit, since=spec.since)
+        sources = [history.iter_versions(replace(query, since=0) if self._backup else query)]
+        if created := selection.created:
+            trash = ListTrash(
+                bucket=bucket, created=created, prefix=prefix, since=spec.since, after_key=after, limit=limit
+            )
+            sources.append(history.iter_versions(replace(query, tombstones=True)))
+            sources.append(history.iter_versions(replace(query, since=0, edited=True)))
+            sources.append(history.iter_trash(trash))
         if self._archive:
             sources.append(streams.iter_archived(self._archive, spec, after))
         if self._backup:
             sources.append(streams.iter_saved(self._backup, spec, after))
-        async with AsyncExitStack() as stack:
-            heads: dict[Stream | None, Event] = {}
-            for opened in sources:
-                if first := await anext(await stack.enter_async_context(aclosing(opened)), None):
-                    heads[opened] = first
-            key, latest_versions = "", streams.LatestVersions(dr, spec)
-            while heads:
-                source = min(heads, key=lambda stream: _order(heads[stream]))
-                if not self._backup and heads[source].fact and heads[source].key != key:
-                    key, listed = heads[source].key, heads.get(sources[0])
-                    is_listed = listed and listed.key == key and listed.fact
-                    if not is_listed and (row := await latest_versions.find(key)):
-                        heads[None] = Event(key, row.modified, row)
-                        continue
-                yield heads[source]
-                if source and (following := await anext(source, None)):
-                    heads[source] = following
-                else:
-                    del heads[source]
-
-
-def scan(
-    dr: DrContext, selection: Selection, backup: SalvageView | None, after: str = ""
-) -> AsyncGenerator[Page, None]:
-    """Works like `Scanner.iter_pages`, without the changes that followed the backup."""
-    return Scanner(dr, selection, backup, None).iter_pages(after)
-
-
-def _order(event: Event) -> tuple[str, int, int]:
-    return event.key, -event.stamp, _RANKS[type(event.fact)]
+        return history.merge(sources, adds_latest=not self._backup)
 
 
 def _add(history: KeyHistory, event: Event) -> None:
@@ -160,5 +135,7 @@ def _add(history: KeyHistory, event: Event) -> None:
             history.add_saved(event.fact)
         case Deletion():
             history.add_deletion(event.fact.stamp)
-        case None:
+        case Edited():
+            history.add_edited(event.fact.row)
+        case _:
             pass

@@ -50,6 +50,8 @@ class SettingsReview:
     changed: tuple[ChangedSetting, ...]
     expiry: tuple[int, int]
     """See `Selection.expiry`."""
+    has_matched: bool = False
+    """Whether a selected writer has changed a setting, even if that is undone already."""
 
     @property
     def reverted(self) -> list[ChangedSetting]:
@@ -74,7 +76,9 @@ async def review_settings(dr: DrContext, spec: UndoSpec) -> SettingsReview:
         elif not spec.selects(UNKNOWN) and any(change.writer == UNKNOWN for change in changes):
             changed.append(_leave(kind, current, "", "it has changed too often to be attributed"))
     expiry = _find_expiry_period(spec, [change for change in recent if change.kind == LIFECYCLE])
-    return SettingsReview(changed=tuple(changed), expiry=expiry)
+    return SettingsReview(
+        changed=tuple(changed), expiry=expiry, has_matched=any(spec.selects(change.writer) for change in recent)
+    )
 
 
 def _review_changes(

@@ -14,6 +14,8 @@ _LABELS = {
     Outcome.FROM_TRASH: ("return from the trash", "returned from the trash"),
     Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
     Outcome.GOES: ("go", "went"),
+    Outcome.EDITS_REVERTED: ("get their tags or ACL back", "got their tags or ACL back"),
+    Outcome.EDITS_STAY: ("have an edited lock, or too many edits, left alone",) * 2,
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
     Outcome.STAYS_DELETED: ("were also created after --since, left in the trash",) * 2,
     Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,
@@ -30,6 +32,8 @@ class Tally:
     examples: dict[Outcome, list[str]] = field(default_factory=dict)
     partial: int = 0
     """The number of written keys of which a destroyed version stays missing."""
+    keeping_edits: int = 0
+    """The number of keys of which an edit cannot be reverted."""
 
     @property
     def unresolved(self) -> int:
@@ -46,6 +50,8 @@ class Tally:
             count = self.counts[decision.outcome] = self.counts.get(decision.outcome, 0) + 1
             if decision.is_partial and decision.outcome in ACTIONS:
                 self.partial += 1
+            if decision.keeps_edits:
+                self.keeping_edits += 1
             if count <= EXAMPLES_MAX:
                 self.examples.setdefault(decision.outcome, []).append(_quote_key(decision.key))
 

@@ -9,6 +9,7 @@ That format ends with an optional JSON object, `more`. It holds whichever of the
     lock        [mode, retain until, legal hold]
     kms         [encryption context, whether an S3 Bucket Key is enabled]
     origin      [version ID, timestamp, ETag] of a version that was imported from another server
+    edits       who edited the tags, ACL or lock (`dwd.objects.core.edits`)
     by          the writer (`dwd.base.writers`)
 
 A multipart upload also stores the user who started it, if that is not the owner. The completed object keeps that field
@@ -17,6 +18,7 @@ but does not use it.
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
@@ -100,6 +102,11 @@ def _decode(encoded: bytes) -> ObjectHeaders:
         )
     except (ValueError, TypeError) as error:
         raise damaged_headers_error() from error
+
+
+def decode_returning_headers(encoded: bytes) -> ObjectHeaders:
+    """Decodes the headers that a version keeps when a copy of it becomes the latest version again."""
+    return replace(decode_headers(encoded), restored_until_ms=0, origin=None, lock=None)
 
 
 def initiator_of(encoded: bytes) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random  # noqa: TID251 - seeded
 from types import SimpleNamespace
 
 import pytest
@@ -18,9 +19,11 @@ from dwd.features.trash.api import TrashServicer
 from dwd.features.trash.purge_job import PurgeKind
 from dwd.features.trash.selection import Selection
 from dwd.meta.core.shard.queries import ListVersions
+from dwd.objects import restore_plan
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.core.headers import DEFAULT
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
 from dwd.pb.admin.v1.trash_pb2 import ListTrashBucketsRequest, ListTrashEntriesRequest
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -70,7 +73,7 @@ class Store(Site):
 
 @pytest.fixture
 async def store(tmp_path, monkeypatch):
-    monkeypatch.setattr(restore_job, "PAGE_ENTRIES", 2)
+    monkeypatch.setattr(restore_plan, "PAGE_STEPS", 2)
     async with dr_node(
         tmp_path, lambda dr: (restore_job.RestoreKind(dr.objects), PurgeKind(dr.meta, dr.clock))
     ) as node:
@@ -93,6 +96,73 @@ async def test_restore_keeps_existing_objects_and_counts_every_entry(store):
     oldest = (await store.list_entries(prefix="a", exact=True))[-1]
     await store.run_job("restore", prefix="a", exact="true", entry=oldest.id, replace="true")
     assert await store.read_all() == {"a": b"1", "b": b"old"}
+
+
+@pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.SUSPENDED])
+async def test_repeated_replace_does_not_bring_the_bad_content_back(store, versioning):
+    if versioning is not Versioning.OFF:
+        await store.objects.set_versioning(OWNER, "photos", versioning, deadline=soon())
+    await store.write("a", b"good", b"bad")
+    for _ in range(3):
+        await store.run_job("restore", replace="true")
+        assert await store.read_all() == {"a": b"good"}
+
+
+@pytest.mark.parametrize("versioning", list(Versioning))
+async def test_last_deletion_returns_its_own_contents_and_no_earlier_deletion(store, versioning):
+    if versioning is not Versioning.OFF:
+        await store.objects.set_versioning(OWNER, "photos", versioning, deadline=soon())
+    for keys, body in (("abcde", b"old"), ("abcde", None), ("abcd", b"new"), ("abcd", None)):
+        await later()
+        for key in keys:
+            await store.write(key, body)
+    request = ListTrashEntriesRequest(bucket="photos", plan=True)
+    last, every = (await TrashServicer(store.feature_context).ListTrashEntries(request, None)).offers
+    assert (last.objects, last.size, every.objects) == (4, 12, 5)
+    plan, _ = await store.parts.jobs.plan("trash.restore", {"bucket": "photos"}, force=False)
+    since = format_instant(last.since_unix_ms)
+    assert plan.estimates[-1].endswith(f"4 objects: --since {since}")
+    assert "4 restored" in await store.run_job("restore", since=since)
+    assert "4 already restored" in await store.run_job("restore", since=since)
+    assert await store.read_all() == dict.fromkeys("abcd", b"new")
+    await store.run_job("restore", prefix="e", exact="true")
+    assert (await store.read_all())["e"] == b"old"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(6))
+async def test_restore_returns_what_an_accident_deleted_and_a_second_writes_nothing(store, monkeypatch, seed):
+    rng, keys = random.Random(seed), "abcdefgh"
+    monkeypatch.setattr(restore_plan, "KEY_STEPS_MAX", 3)
+    monkeypatch.setattr("dwd.objects.history.READ_AHEAD", 2)
+    monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", 2)
+    for versioning in (None, Versioning.ENABLED, Versioning.SUSPENDED)[: seed % 3 + 1]:
+        if versioning:
+            await store.objects.set_versioning(OWNER, "photos", versioning, deadline=soon())
+        for _ in range(20):
+            await store.write(rng.choice(keys), None if rng.random() < 0.25 else rng.randbytes(8))
+    wanted = await store.read_all()
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    for key in wanted:
+        await store.write(key, *[None] * rng.randint(1, 2))
+        for row in await store.list_rows() if seed % 3 and rng.random() < 0.5 else ():
+            if row.key == key:
+                await store.objects.delete_version(OWNER, "photos", key, version_id(row), deadline=soon())
+    await store.run_job("restore", since=since)
+    rows = await store.list_rows()
+    assert await store.read_all() == wanted
+    await store.run_job("restore", since=since)
+    assert await store.list_rows() == rows
+
+
+async def test_restore_says_that_a_rule_will_expire_the_version_again(store):
+    await store.write("a", b"1", None)
+    await store.write("b", b"1", None)
+    for key, when in (("a", When(days=30)), ("b", When(unix_ms=0))):
+        rules = encode_rules(Rules(rules=(Rule(id="all", expires=when),)))
+        await store.objects.set_document(OWNER, "photos", LIFECYCLE, rules, deadline=soon())
+        assert ("may expire 1 restored version again" in await store.run_job("restore", prefix=key)) == (key == "b")
 
 
 async def test_filters_select_only_their_entries(store):
@@ -118,12 +188,15 @@ async def test_deleted_bucket_returns_with_its_history(store):
     await store.write("a", b"1", b"2")
     await store.write("b", b"1", None)
     rows = await store.list_rows()
-    for row in rows:
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    await store.write("a", None)
+    for row in await store.list_rows():
         await store.objects.delete_version(OWNER, "photos", row.key, version_id(row), deadline=soon())
     await store.objects.delete_bucket(OWNER, "photos", deadline=soon())
     assert (await store.list_totals())[0].deleted_by == OWNER.user
-    await store.run_job("restore")
-    assert await store.run_job("restore") == "5 entries: 5 already restored"
+    await store.run_job("restore", since=since)
+    assert (await store.run_job("restore", since=since)).startswith("6 entries: 5 already restored, 1 skipped")
     assert [(row.key, row.version) for row in await store.list_rows()] == [(row.key, row.version) for row in rows]
     assert await store.read_all() == {"a": b"2"}
 
@@ -160,15 +233,15 @@ async def test_earlier_bucket_is_purged_but_never_restored_into_its_successor(st
 async def test_restore_resumes_after_an_outage_and_fails_for_a_refused_entry(store, monkeypatch):
     errors, restore = (
         {"c": Unavailable("x.down", "down"), "e": PermissionDenied("x.no", "no")},
-        restore_job.restore_to_key,
+        restore_job.apply_step,
     )
 
-    async def fail_once(context, bucket, entry, *rest, **options):
-        if error := errors.pop(entry.object.key, None):
+    async def fail_once(context, bucket, writer, step):
+        if error := errors.pop(step.row.key, None):
             raise error
-        return await restore(context, bucket, entry, *rest, **options)
+        return await restore(context, bucket, writer, step)
 
-    monkeypatch.setattr(restore_job, "restore_to_key", fail_once)
+    monkeypatch.setattr(restore_job, "apply_step", fail_once)
     for key in "abcdef":
         await store.write(key, b"1", None)
     error = await store.run_job("restore", fails="trash.incomplete")

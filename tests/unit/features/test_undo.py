@@ -21,8 +21,9 @@ from dwd.features.undo.decisions import Decision, Outcome, Selection
 from dwd.features.undo.job import UndoKind
 from dwd.features.undo.overwriter import Overwriter
 from dwd.features.undo.planner import list_decisions
-from dwd.features.undo.scan import scan
+from dwd.features.undo.scan import Scanner
 from dwd.features.undo.spec import KIND, parse_spec
+from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
 from dwd.meta.core.shard.queries import ListVersions
@@ -30,11 +31,16 @@ from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
+from dwd.objects.access.acl import Canned, canned_acl
+from dwd.objects.access.decide import ObjectRules
 from dwd.objects.bodies import GivenBody
+from dwd.objects.core.edits import EDITS_MAX
 from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
 from dwd.objects.core.names import version_name
+from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.new_objects import encode_access
 from dwd.objects.setting_history import CHANGES_MAX, SettingChange, trim_history
 from dwd.objects.values import Caller, CopySource, ObjectHeaders
 from dwd.runtime.pacing import PACE_FULL
@@ -46,6 +52,7 @@ from tests.support.fakes.solo_job import SoloJob
 
 THIEF, OTHER = (Caller(user="u", access_key=key, admin=True) for key in ("leaked", "other"))
 INCOMPLETE = "undo.incomplete"
+PUBLIC = encode_access(ObjectRules(owner="u", acl=canned_acl(Canned.PUBLIC_READ, "u", "u")), "u")
 LARGE = bytes(range(256)) * 100
 EXPIRY = encode_rules(Rules(rules=(Rule(id="all", expires=When(days=1)),)))
 
@@ -263,10 +270,10 @@ async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, 
     assert "--unattributed: 2 ('deleted', 'zlast')" in job.error
     assert plain.meta.view.bucket("photos").versioning is Versioning.OFF
     assert await read_all(plain) == (wanted := {"big": LARGE * 200, "honest": b"2", "small": LARGE})
-    await undo(plain, since, access_key="leaked", unattributed="true")
+    await undo(plain, since, access_key="leaked", unattributed="true", force=True)
     assert await read_all(plain) == wanted | {"deleted": b"d", "zlast": b"z"}
     await undo(plain, since, access_key="leaked", unattributed="true", check="true", force=True)
-    await undo(plain, since, user="dwd/undo", no_backup="true")
+    await undo(plain, since, user="dwd/undo", no_backup="true", force=True)
     assert await read_all(plain) == attacked
 
 
@@ -287,7 +294,7 @@ async def test_undo_goes_on_past_a_damaged_pack_and_names_its_key(plain, tmp_pat
     assert "cannot be recovered, left alone: 1 ('a')" in job.error
     assert await read_all(plain) == {"a": b"x", "b": LARGE}
     pack.write_bytes(intact)
-    await undo(plain, since, access_key="leaked")
+    await undo(plain, since, access_key="leaked", force=True)
     assert await read_all(plain) == {"a": lost, "b": LARGE}
 
 
@@ -349,7 +356,7 @@ async def test_destroyed_version_returns_from_a_backup_which_keeps_writers(site,
     since = await now()
     await write(site, THIEF, a=b"bad")
     await site.objects.delete_version(THIEF, "photos", "a", good.version, deadline=soon())
-    await undo(site, since, access_key="leaked")
+    await undo(site, since, access_key="leaked", force=True)
     assert await read_all(site) == {"a": b"good"}
     await site.restore(bucket="photos", to_bucket="copy")
     assert [read_writer(row.headers).key for row in await list_rows(site, "copy")] == ["k", "other", "other"]
@@ -367,7 +374,7 @@ async def test_flood_of_settings_does_not_hide_an_expiry_rule(site, monkeypatch,
     for number in range(4):
         value = b"" if number % 2 else EXPIRY
         await site.objects.set_document(writers[number % len(writers)], "photos", kind, value, deadline=soon())
-    result = (await undo(site, since, access_key="leaked")).result
+    result = (await undo(site, since, access_key="leaked", force=True)).result
     if kind == LIFECYCLE and OTHER in writers:
         assert "settings to review: lifecycle" in result
         await undo(site, since, access_key="leaked", unattributed="true")
@@ -412,13 +419,13 @@ async def test_undo_from_too_late_a_backup_can_be_repeated_from_earlier(plain, t
         await plain.back_up()
         times.append(await now())
         await write(plain, THIEF, a=body, note=body)
-    await undo(plain, times[1], access_key="leaked")
+    await undo(plain, times[1], access_key="leaked", force=True)
     assert (
         "--unattributed: 2" in (await undo(plain, times[0], access_key="leaked", check="true", fails=INCOMPLETE)).error
     )
-    await undo(plain, times[0], access_key="leaked", unattributed="true")
+    await undo(plain, times[0], access_key="leaked", unattributed="true", force=True)
     assert await read_all(plain) == {"a": b"good"}
-    await undo(plain, times[1], access_key="other", unattributed="true")
+    await undo(plain, times[1], access_key="other", unattributed="true", force=True)
     assert await read_all(plain) == {"a": b"good"}, "the later backup, which holds the damage, is not used again"
 
 
@@ -433,9 +440,12 @@ async def test_scan_beside_a_backup_pauses_within_a_key(site, monkeypatch):
         for _ in range(8):
             await write(site, caller, a=caller.access_key.encode())
     selection = Selection(spec=parse_spec({"bucket": "photos", "since": since}, CLOCK.unix_ms()))
-    dr = SimpleNamespace(meta=site.meta, deadline=soon)
+    dr = SimpleNamespace(clock=CLOCK, meta=site.meta, deadline=soon)
     pages = [
-        page async for page in scan(dr, selection, SimpleNamespace(versions=no_versions, find_loss=lambda *_: None))
+        page
+        async for page in Scanner(
+            dr, selection, SimpleNamespace(versions=no_versions, find_loss=lambda *_: None), None
+        ).iter_pages()
     ]
     assert [len(page.decisions) for page in pages] == [0] * 7 + [1]
 
@@ -577,7 +587,7 @@ async def back_up_continuously(site, path):
 async def test_trash_returns_the_bucket_in_which_the_key_did_nothing(plain, monkeypatch, versioning, seed):
     rng, model = random.Random(seed), {}
     monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", rng.choice((1, 3, 50)))
-    monkeypatch.setattr("dwd.features.undo.streams.READ_AHEAD", 2)
+    monkeypatch.setattr("dwd.objects.history.READ_AHEAD", 2)
     monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", rng.choice((1, 3)))
 
     async def change(callers, count, *, bad):
@@ -681,7 +691,7 @@ async def test_check_fails_until_a_destroyed_noncurrent_version_is_back(site, tm
     await destroy(site, THIEF, (await list_rows(site))[-1])
     assert "destroyed for good" in (await undo(site, since, no_backup="true", check="true", fails=INCOMPLETE)).error
     await undo(site, since, access_key="leaked", check="true", fails=INCOMPLETE)
-    await undo(site, since, access_key="leaked", unattributed="true")
+    await undo(site, since, access_key="leaked", unattributed="true", force=True)
     assert await site.rows() == rows
     await undo(site, since, access_key="leaked", check="true", force=True)
 
@@ -732,12 +742,97 @@ async def test_clients_keep_what_they_write_and_delete_during_an_undo_from_the_t
     assert await read_all(plain) == {"a": b"honest", "c": b"good"}
 
 
-@pytest.mark.parametrize("wrong", [{"access_key": "leakde"}, {"user": "nobody"}, {"prefix": "/a"}])
+@pytest.mark.parametrize("wrong", [{"access_key": "leakde"}, {"user": "U"}, {"user": "role/none"}])
+@pytest.mark.parametrize("check", ["true", "false"])
+async def test_undo_of_an_unknown_writer_fails(plain, wrong, check):
+    await write(plain, THIEF, a=b"bad")
+    await undo(plain, "1h", fails="undo.unknown_writer", check=check, **wrong)
+    await undo(plain, "1h", force=True, check=check, **wrong)
+
+
+@pytest.mark.parametrize("wrong", [{"user": OWNER.user, "prefix": "/a"}, {"prefix": "/a"}])
 async def test_filter_that_matches_nothing_says_so(plain, wrong):
     await write(plain, THIEF, a=b"bad")
     job = await undo(plain, "1h", **wrong)
     assert "no change of an object matches" in job.plan.estimates[-1]
     assert "no change of an object matches" in job.result
+
+
+async def test_undo_fails_if_versions_were_destroyed_for_good(site):
+    await turn_trash_off(site)
+    await write(site, OWNER, a=b"older")
+    await write(site, OWNER, a=b"good")
+    since = await now()
+    await write(site, THIEF, a=b"bad")
+    await destroy(site, THIEF, (await list_rows(site))[-1])
+    assert "destroyed for good" in (await undo(site, since, fails=INCOMPLETE)).error
+    assert await read_all(site) == {"a": b"good"}
+    await undo(site, since, force=True)
+
+
+async def edit(site, caller, key, **fields):
+    await site.objects.describe(caller, "photos", key, lambda headers: replace(headers, **fields), deadline=soon())
+
+
+async def read_tags(site):
+    return {row.key: decode_headers(row.headers).tags for row in await list_rows(site) if row.latest}
+
+
+@pytest.mark.parametrize("is_versioned", [False, True])
+async def test_edits_of_tags_and_acls_are_reverted(plain, monkeypatch, is_versioned):
+    monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", 2)
+    if is_versioned:
+        await plain.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    keys = ("deleted", "destroyed", "edited", "honest", "untouched")
+    for key in keys:
+        await write(plain, OWNER, **{key: b"1"})
+        await edit(plain, OWNER, key, tags={"by": "owner"})
+    since = await now()
+    for key in keys[:-1]:
+        await edit(plain, THIEF, key, tags={"by": "thief"})
+        await edit(plain, THIEF, key, tags={}, access=PUBLIC)
+    await edit(plain, OWNER, "honest", tags={"by": "later"})
+    assert (
+        "tags or ACL back: 4" in (await undo(plain, since, access_key="leaked", check="true", fails=INCOMPLETE)).error
+    )
+    await write(plain, THIEF, deleted=None)
+    await destroy(plain, THIEF, next(row for row in await list_rows(plain) if row.key == "destroyed"))
+    for check in ("false", "true"):
+        await undo(plain, since, access_key="leaked", check=check)
+    assert await read_tags(plain) == {key: {"by": "later" if key == "honest" else "owner"} for key in keys}
+    assert not any(decode_headers(row.headers).access for row in await list_rows(plain))
+
+
+async def test_undo_fails_if_a_flood_of_edits_has_pushed_out_the_earlier_tags(plain):
+    await write(plain, OWNER, a=b"1")
+    since = await now()
+    for number in range(EDITS_MAX + 1):
+        await edit(plain, THIEF, "a", tags={"n": str(number)})
+    await undo(plain, since, user=OWNER.user, prefix="b")
+    for check in ("false", "true"):
+        assert (
+            "cannot revert: 1" in (await undo(plain, since, access_key="leaked", check=check, fails=INCOMPLETE)).error
+        )
+
+
+async def test_undo_fails_until_an_edited_lock_is_set_back(site):
+    await site.objects.set_document(OWNER, "photos", OBJECT_LOCK, encode_rule(LockRule()), deadline=soon())
+    await write(site, OWNER, a=b"1")
+    await site.objects.lock_version(OWNER, "photos", "a", hold=True, deadline=soon())
+    arguments = {"bucket": "photos", "since": await now()}
+    await site.objects.lock_version(THIEF, "photos", "a", hold=False, deadline=soon())
+    assert "edited lock, or too many edits, left alone: 1 ('a')" in (await site.node.run(KIND, **arguments)).error
+    await site.objects.lock_version(OWNER, "photos", "a", hold=True, deadline=soon())
+    assert not (await site.node.run(KIND, check="true", **arguments)).error
+
+
+async def test_undo_says_that_a_rule_will_expire_the_version_again(site):
+    await write(site, OWNER, a=b"1")
+    rules = encode_rules(Rules(rules=(Rule(id="all", expires=When(unix_ms=0)),)))
+    await site.objects.set_document(OWNER, "photos", LIFECYCLE, rules, deadline=soon())
+    since = await now()
+    await expire(site, "a")
+    assert "may expire 1 restored version again" in (await undo(site, since)).result
 
 
 @pytest.mark.parametrize("body", [b"bad", None])
@@ -768,7 +863,7 @@ async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain
     since = await now()
     await write(plain, THIEF, a=b"bad")
     monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
-    assert "suspended" in (await undo(plain, since)).plan.lines[-1]
+    assert "suspended" in (await undo(plain, since, fails=INCOMPLETE)).plan.lines[-1]
     assert len(await list_rows(plain)) == 2
     assert await read_all(plain) == {"a": b"good"}
     assert not Trash(plain.meta, CLOCK).seconds("photos")
@@ -801,7 +896,7 @@ async def test_check_fails_if_an_upload_since_the_backup_may_be_overwritten(plai
     since = await now()
     await write(plain, THIEF, **{key: b"bad"})
     for _ in range(2):
-        await undo(plain, since, access_key="leaked")
+        await undo(plain, since, access_key="leaked", fails=INCOMPLETE)
     for option in ("keep_settings", "unattributed", "no_backup"):
         job = await undo(plain, since, access_key="leaked", check="true", fails=INCOMPLETE, **{option: "true"})
         assert "may have replaced" in job.error
@@ -837,7 +932,7 @@ async def test_steps_of_the_1_4_runbook_succeed_and_keep_what_they_replace(plain
         await undo(plain, since, access_key="leaked", unattributed="true", check=check)
     assert await read_all(plain) == {"a": b"good", "b": b"good"}
     assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (store == "plain")
-    await undo(plain, since, user="dwd/undo", no_backup="true")
+    await undo(plain, since, user="dwd/undo", no_backup="true", force=True)
     assert await read_all(plain) == {"a": b"bad", "note": b"pay"}
 
 
@@ -856,7 +951,7 @@ async def test_undo_with_a_backup_notices_that_the_trash_gives_way(plain, tmp_pa
         return await propose(job, group, command)
 
     monkeypatch.setattr(LeasedJob, "shard", evict_first)
-    job = await undo(plain, since, access_key="leaked", repo="vault")
+    job = await undo(plain, since, access_key="leaked", repo="vault", force=True)
     assert await read_all(plain) == {"a": b"good" if is_continuous else b"old"}
     await undo(plain, since, access_key="leaked", check="true", fails="" if is_continuous else INCOMPLETE)
     assert ("may have replaced" in job.result) != is_continuous

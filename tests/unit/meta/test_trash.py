@@ -20,7 +20,7 @@ from dwd.meta.core.shard.changelog.commands import ReleaseHold, ScanVersions, Se
 from dwd.meta.core.shard.commands import Expired, ExpireVersions, Precondition
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.trash import thinning
-from dwd.meta.core.shard.trash.commands import END_OF_TIME, Cause, DropTrash, ListTrash
+from dwd.meta.core.shard.trash.commands import Cause, DropTrash, ListTrash
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.expiry import TrashExpiry
@@ -28,8 +28,9 @@ from dwd.objects.access.owner_grant import is_created_only
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.restore_plan import Outcome, Scope, preview
+from dwd.objects.restore_steps import apply_step
 from dwd.objects.trash import keep_deleted_buckets, restore_bucket, restore_entry
-from dwd.objects.trash_entries import Outcome, restore_to_key
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.regions import USER
@@ -372,11 +373,13 @@ async def test_refused_restore_in_a_strong_bucket_does_not_count_as_done(eu, us,
     await make_strong(eu)
     body, _ = await store.put("k"), await store.put("k")
     row, outcomes = eu.meta.view.bucket(BUCKET), []
-    for through in (0, 0, END_OF_TIME):
-        (entry,) = await entries(store)
-        outcomes.append(
-            await restore_to_key(eu.context, row, entry, UNKNOWN, replace_through=through, deadline=eu.soon())
+    for replaces in (False, False, True):
+        (step,), _ = await preview(
+            eu.meta, eu.context.clock, Scope(bucket=BUCKET, created=row.created, replaces=replaces)
         )
+        assert not step.entry.restored
+        stale = step._replace(as_latest=True, latest=step.latest if replaces else None)
+        outcomes.append(await apply_step(eu.context, row, UNKNOWN, stale))
     assert outcomes == [Outcome.KEY_EXISTS, Outcome.KEY_EXISTS, Outcome.RESTORED]
     await trash(store).purge(DropTrash())
     assert await store.get("k") == await Store(us).get("k") == body

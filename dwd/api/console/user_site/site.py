@@ -132,7 +132,8 @@ class UserSite:
             raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
         _ = await self.sessions.authenticate(view.session)  # the form may have taken long to arrive
         done = await action(view, form)
-        return json_reply({"message": done.message, "go_to": done.go_to, "secret": done.secret})
+        answer = {"message": done.message, "go_to": done.go_to, "secret": done.secret}
+        return json_reply({**answer, "repeat_with": done.repeat_with} if done.repeat_with else answer)
 
     async def _serve_transfer(self, handle: Handler, view: UserView) -> Reply:
         reply = await handle(view)

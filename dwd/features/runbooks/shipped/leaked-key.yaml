@@ -43,7 +43,7 @@ steps:
     count: ${{ params.approvals }}
   - id: undo
     title: Undo the key's changes
-    if: "!params.force"
+    if: "!params.accept_unverified && !params.force"
     do: bucket.undo
     with: &undo
       bucket: ${{ params.bucket }}
@@ -54,8 +54,8 @@ steps:
       no_backup: *no_backup
       overwrite: *overwrite
   - id: undo_forced
-    title: Undo the key's changes without waiting for other regions
-    if: params.force
+    title: Undo the key's changes, and accept what cannot be verified
+    if: params.accept_unverified || params.force
     do: bucket.undo
     force: true
     with: *undo

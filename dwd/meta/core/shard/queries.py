@@ -219,6 +219,8 @@ class ListVersions(ShardQuery[VersionsAnswer]):
     """
     tombstones: bool = False
     """Instead lists each key's last deletion, as a delete marker. It requires shard version 22."""
+    edited: bool = False
+    """Lets the shard omit versions whose headers record no edit. A truncated page may then be empty."""
 
 
 @frozen

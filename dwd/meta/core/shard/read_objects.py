@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.header_format import origin_search_bytes
+from dwd.base.header_format import EDITS_SEARCH_BYTES, origin_search_bytes
 from dwd.base.ids import BlockId, LayoutEpoch
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import blocks, drain, extents, objects, part_checksums, versions
@@ -52,7 +52,7 @@ _IMPORTED = (
 _ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 _PAGE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0 ORDER BY key"
 SKIPPED_MAX = 5_000
-_INLINE_ID, _BLOCKS, _MANIFEST, _STAMP = 11, 12, 9, 4
+_INLINE_ID, _BLOCKS, _MANIFEST, _STAMP, _HEADERS = 11, 12, 9, 4, 6
 _LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _VERSIONS_PAGE = f"{_LATEST} AND version = 0 UNION ALL {_KEPT} ORDER BY 2, 5 DESC, 20"
@@ -332,8 +332,9 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
     statement = _VERSIONS_PAGE if versions.supports_versioning(reader) else _PAGE_WITHOUT
     if query.tombstones:
         statement = _TOMBSTONES_PAGE
-    if query.since:
-        return _list_recent_versions(reader.rows(statement, (query.bucket, seek, end)), query.since, page)
+    if query.edited or query.since:
+        rows = reader.rows(statement, (query.bucket, seek, end))
+        return _list_edited_versions(rows, page) if query.edited else _list_recent_versions(rows, query.since, page)
     while True:
         rolled: bytes | None = None
         key = b""
@@ -376,6 +377,19 @@ def _list_recent_versions(rows: Iterator[Row], since: int, page: _Page) -> Versi
         elif (skipped := skipped + 1) >= SKIPPED_MAX:
             return replace(page.answer(truncated=True), next_key=row[1].decode(), next_version=0)
         key, follows_recent = row[1], is_recent
+    return page.answer(truncated=False)
+
+
+def _list_edited_versions(rows: Iterator[Row], page: _Page) -> VersionsAnswer:
+    key = b""
+    for count, row in enumerate(rows):
+        if row[_FROM_OBJECTS] and row[1] == key:
+            continue
+        if EDITS_SEARCH_BYTES in row[_HEADERS] and not page.add(row, latest=row[1] != key):
+            return page.answer(truncated=True)
+        key = row[1]
+        if count + 1 >= SKIPPED_MAX:
+            return replace(page.answer(truncated=True), next_key=key.decode(), next_version=row[_STAMP])
     return page.answer(truncated=False)
 
 

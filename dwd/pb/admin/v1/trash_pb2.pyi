@@ -118,6 +118,7 @@ class ListTrashEntriesRequest(_message.Message):
     BUCKET_ID_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    PLAN_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.str
     exact: _builtins.bool
@@ -130,6 +131,8 @@ class ListTrashEntriesRequest(_message.Message):
     """The previous page's `next_after`."""
     limit: _builtins.int
     """The most entries to return. The default and the maximum are 1,000."""
+    plan: _builtins.bool
+    """If true, the reply has `offers`. That can take a few seconds."""
     def __init__(
         self,
         *,
@@ -140,10 +143,11 @@ class ListTrashEntriesRequest(_message.Message):
         bucket_id: _builtins.str = ...,
         after: _builtins.str = ...,
         limit: _builtins.int = ...,
+        plan: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "bucket_id", b"bucket_id", "exact", b"exact", "limit", b"limit", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "bucket_id", b"bucket_id", "exact", b"exact", "limit", b"limit", "plan", b"plan", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -207,6 +211,38 @@ class TrashEntryInfo(_message.Message):
 Global___TrashEntryInfo: _TypeAlias = TrashEntryInfo  # noqa: Y015
 
 @_typing.final
+class RestoreOffer(_message.Message):
+    """What the job trash.restore would bring back, given this time as `since`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    OBJECTS_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    IS_WHOLE_FIELD_NUMBER: _builtins.int
+    since_unix_ms: _builtins.int
+    objects: _builtins.int
+    size: _builtins.int
+    """In bytes."""
+    is_whole: _builtins.bool
+    """If false, there may be more."""
+    def __init__(
+        self,
+        *,
+        since_unix_ms: _builtins.int = ...,
+        objects: _builtins.int = ...,
+        size: _builtins.int = ...,
+        is_whole: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_whole", b"is_whole", "objects", b"objects", "since_unix_ms", b"since_unix_ms", "size", b"size"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreOffer: _TypeAlias = RestoreOffer  # noqa: Y015
+
+@_typing.final
 class ListTrashEntriesReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -214,6 +250,7 @@ class ListTrashEntriesReply(_message.Message):
     NEXT_AFTER_FIELD_NUMBER: _builtins.int
     BUCKET_ID_FIELD_NUMBER: _builtins.int
     NOTE_FIELD_NUMBER: _builtins.int
+    OFFERS_FIELD_NUMBER: _builtins.int
     next_after: _builtins.str
     """Empty on the last page."""
     bucket_id: _builtins.str
@@ -223,6 +260,10 @@ class ListTrashEntriesReply(_message.Message):
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashEntryInfo]:
         """It may be empty although more pages follow."""
 
+    @_builtins.property
+    def offers(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoreOffer]:
+        """The last deletion, and if there are earlier ones, all deletions."""
+
     def __init__(
         self,
         *,
@@ -230,10 +271,11 @@ class ListTrashEntriesReply(_message.Message):
         next_after: _builtins.str = ...,
         bucket_id: _builtins.str = ...,
         note: _builtins.str = ...,
+        offers: _abc.Iterable[Global___RestoreOffer] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket_id", b"bucket_id", "entries", b"entries", "next_after", b"next_after", "note", b"note"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket_id", b"bucket_id", "entries", b"entries", "next_after", b"next_after", "note", b"note", "offers", b"offers"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -78,7 +78,9 @@ class UndoKey(_message.Message):
     OUTCOME_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     outcome: _builtins.str
-    """One of returns, from_trash, from_backup, goes, changed_later, stays_deleted, unattributed or unrecoverable."""
+    """One of returns, from_trash, from_backup, goes, edits_reverted, edits_stay, changed_later, stays_deleted,
+    unattributed or unrecoverable.
+    """
     def __init__(
         self,
         *,

@@ -2002,6 +2002,7 @@ class ListVersions(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
     TOMBSTONES_FIELD_NUMBER: _builtins.int
+    EDITED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.str
     delimiter: _builtins.str
@@ -2010,6 +2011,7 @@ class ListVersions(_message.Message):
     limit: _builtins.int
     since: _builtins.int
     tombstones: _builtins.bool
+    edited: _builtins.bool
     def __init__(
         self,
         *,
@@ -2021,10 +2023,11 @@ class ListVersions(_message.Message):
         limit: _builtins.int = ...,
         since: _builtins.int = ...,
         tombstones: _builtins.bool = ...,
+        edited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "limit", b"limit", "prefix", b"prefix", "since", b"since", "tombstones", b"tombstones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "edited", b"edited", "limit", b"limit", "prefix", b"prefix", "since", b"since", "tombstones", b"tombstones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -56,7 +56,7 @@ def test_shipped_runbook_can_give_every_option_that_its_steps_ask_for(name):
         ("region-failover", "hand_over", "run `dwctl failover region X --unplanned`", "--unplanned is unplanned=true"),
         ("array-rebuild", "retire", "pass --force to discard its data", "--force is discard=true"),
         ("leaked-key", "verify", "pass --force", "--force is accept_unverified=true"),
-        ("leaked-key", "undo", "pass --force", "--force is force=true"),
+        ("leaked-key", "undo", "pass --force", "--force is accept_unverified=true"),
         ("bucket-restore", "plan", "use --to-bucket", "--to-bucket is to_bucket=VALUE"),
     ],
 )

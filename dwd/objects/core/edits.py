@@ -1,0 +1,101 @@
+"""Records in a version's stored headers who edited its tags, ACL or lock, and finds what an undo reverts.
+
+The record is the field `"edits":[[time, user, key, name, before], ...]`, oldest first. `ObjectHeaders` does not have
+it, so no client sees it and no copy inherits it. Earlier releases ignore it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import NamedTuple
+
+from dwd.base.header_format import EDITS, EDITS_SEARCH_BYTES, decode_header_parts, encode_header_parts
+from dwd.base.ids import Stamp, stamp_from_unix_ms
+from dwd.base.units import KIB
+from dwd.base.versions import Lock
+from dwd.base.writers import UNKNOWN, Writer, add_writer, read_writer
+
+EDITS_MAX, BYTES_MAX = 8, 4 * KIB
+"""Beyond these limits, the oldest edits keep only their last time, and their writer if they had only one."""
+LOCK = "lock"
+_REVERTIBLE = ("tags", "access")
+_JOINED = ""
+
+
+class _Edit(NamedTuple):
+    unix_ms: int
+    user: str
+    key: str
+    name: str
+    before: str
+    """The earlier value, as JSON text. Nested arrays could be mistaken for the headers' own fields."""
+
+    @property
+    def writer(self) -> Writer:
+        return Writer(self.user, self.key)
+
+
+class Reverted(NamedTuple):
+    """What a version's headers become without the selected edits."""
+
+    headers: bytes
+    has_matched: bool = False
+    is_partial: bool = False
+    """Whether a selected edit stays: it changed the lock, or its earlier value is no longer known."""
+
+
+def record_edit(old: bytes, new: bytes, writer: Writer, unix_ms: int) -> bytes:
+    """Returns the headers `new`, with the edits of `old` and with the differences between the two."""
+    before, after = decode_header_parts(old).more, decode_header_parts(new).more
+    changed = (name for name in _REVERTIBLE if before.get(name) != after.get(name))
+    added = [_Edit(unix_ms, *writer[:2], name, json.dumps(before.get(name))) for name in changed]
+    return _encode(new, [*_decode(old), *added], {})
+
+
+def record_lock_edit(headers: bytes, before: Lock, writer: Writer, unix_ms: int) -> bytes:
+    return _encode(headers, [*_decode(headers), _Edit(unix_ms, *writer[:2], LOCK, _format_lock(before))], {})
+
+
+def revert_edits(headers: bytes, lock: Lock, since: Stamp, selects: Callable[[Stamp, Writer], bool]) -> Reverted:
+    """Reverts the selected edits of tags and ACL, unless an edit that stays has followed.
+
+    Locks are only compared, because an undo must not release a retention or a legal hold.
+    """
+    kept, values, settled, locks = list[_Edit](), dict[str, object](), set[str](), list[str]()
+    has_matched = is_lost = False
+    for edit in reversed(_decode(headers)):
+        stamp = stamp_from_unix_ms(edit.unix_ms)
+        is_selected = selects(stamp, edit.writer)
+        has_matched |= is_selected
+        if edit.name == _JOINED:
+            is_lost = is_selected or (edit.writer == UNKNOWN and stamp >= since)
+        elif not is_selected:
+            settled.add(edit.name)
+        elif edit.name == LOCK and LOCK not in settled:
+            locks.append(edit.before)
+        elif edit.name not in settled:
+            values[edit.name] = json.loads(edit.before)
+            continue
+        kept.insert(0, edit)
+    is_relocked = bool(locks) and locks[-1] != _format_lock(lock)
+    return Reverted(_encode(headers, kept, values) if values else headers, has_matched, is_lost or is_relocked)
+
+
+def _format_lock(lock: Lock) -> str:
+    return f"{lock.mode.value} {lock.until_unix_ms} {lock.hold}"
+
+
+def _decode(headers: bytes) -> list[_Edit]:
+    stored = decode_header_parts(headers).more.get(EDITS, ()) if EDITS_SEARCH_BYTES in headers else ()
+    return [_Edit(*fields) for fields in stored]
+
+
+def _encode(headers: bytes, edits: list[_Edit], values: dict[str, object]) -> bytes:
+    while len(edits) > EDITS_MAX or len(json.dumps(edits)) > BYTES_MAX:
+        first = edits[:2] if edits[0].name == _JOINED else edits[:1]
+        writer = first[0].writer if first[0].writer == first[-1].writer else UNKNOWN
+        edits = [_Edit(first[-1].unix_ms, *writer[:2], _JOINED, ""), *edits[len(first) :]]
+    parts = decode_header_parts(headers)
+    more = {**parts.more, **values, EDITS: edits, "by": None}
+    return add_writer(encode_header_parts(parts._replace(more=more)), read_writer(headers))

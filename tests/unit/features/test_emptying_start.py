@@ -1,0 +1,28 @@
+"""The time that the alert BucketEmptied offers for an undo."""
+
+from __future__ import annotations
+
+import pytest
+
+from dwd.features.trash.core.emptying import Decline, find_start_ms
+
+SAMPLED = 1_000_000
+DECLINE = Decline(objects=25, since_ms=SAMPLED, earliest_ms=SAMPLED)
+UPLOADED = SAMPLED - 5_000
+LATER = [(UPLOADED, SAMPLED + number) for number in range(20)]
+
+
+@pytest.mark.parametrize(
+    ("other", "start_ms"),
+    [
+        pytest.param((UPLOADED, SAMPLED - 400), SAMPLED - 401, id="in flight at the last sample"),
+        pytest.param((0, UPLOADED - 1), SAMPLED - 1, id="deleted before the uploads"),
+        pytest.param((SAMPLED + 5, SAMPLED + 9), SAMPLED - 1, id="uploaded meanwhile"),
+    ],
+)
+def test_start_lies_before_the_first_deletion_and_after_the_uploads(other, start_ms):
+    assert find_start_ms([other, *LATER], DECLINE, SAMPLED, is_whole=True) == start_ms
+
+
+def test_start_allows_for_keys_that_were_not_read():
+    assert UPLOADED < find_start_ms(LATER, DECLINE, SAMPLED, is_whole=False) < SAMPLED - 1_000
