@@ -9,7 +9,6 @@ from dwd.pb.admin.v1 import (
     bucket_configuration_pb2,
     drills_pb2,
     jobs_pb2,
-    keys_pb2,
     ldap_pb2,
     lifecycle_pb2,
 )
@@ -33,7 +32,6 @@ from dwd.pb.admin.v1 import (
     ],
 )
 def test_request_has_only_the_options_that_were_given(dwctl, node, line, method, fields):
-    node.keys, node.keys_pb = node, keys_pb2
     node.answers[method] = Unavailable("test.end", "the request is all that counts")
     dwctl(*line.split())
     assert {field.name: value for field, value in node.asked[-1][1].ListFields()} == {"name": "ann", **fields}
@@ -48,7 +46,7 @@ def test_request_has_only_the_options_that_were_given(dwctl, node, line, method,
     ],
 )
 def test_turning_object_lock_on_again_keeps_the_default_retention(dwctl, node, option, is_locked, kinds):
-    node.configuration, node.configuration_pb, node.keys_pb = node, bucket_configuration_pb2, keys_pb2
+    node.configuration, node.configuration_pb = node, bucket_configuration_pb2
     stored = bucket_configuration_pb2.BucketConfigurationInfo(object_lock=is_locked)
     node.answers |= {"GetBucketConfiguration": stored, "SetBucketConfiguration": stored}
     node.answers |= {"CheckDocument": bucket_configuration_pb2.CheckDocumentReply(), "GetBucket": admin_pb2.Bucket()}
