@@ -113,7 +113,13 @@ async def list_user_grants(
         if not after:
             public = await review.find_grants(ANONYMOUS, row.name, rules)
             page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
-        if (key := await page.add_objects(review, row.name, rules, after, subject)) or page.is_full():
+        try:
+            key = await page.add_objects(review, row.name, rules, after, subject)
+        except NotFound:
+            if view.bucket(row.name):
+                raise
+            continue  # the bucket was deleted meanwhile
+        if key or page.is_full():
             reply.next_after = row.name + (_WITHIN + key if key else _PAST)
             break
     reply.grants.extend(page.grants)

@@ -9,6 +9,7 @@ from itertools import product
 
 import pytest
 
+from dwd.api.admin.access_review import AccessReview
 from dwd.base.errors import NotFound, Unavailable
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.objects import object_access
@@ -192,3 +193,17 @@ async def test_link_is_listed_until_it_ends(tmp_path):
         assert await list_grants(world, "link") == [(f"link/{long.link_id}", "a/k", "read")]
         await world.admin("DeleteAccessKey", id=owner.key)
         assert await list_grants(world, "link") == []
+
+
+@pytest.mark.slow
+async def test_grants_of_a_user_are_listed_although_a_bucket_is_deleted_meanwhile(tmp_path, monkeypatch):
+    async def delete_and_find(*arguments):
+        if world.context.meta.view.bucket("gone"):
+            await owner.call("delete_bucket", Bucket="gone")
+        return await find_grants(*arguments)
+
+    async with iam_world(tmp_path) as world:
+        owner, find_grants = await world.key("owner"), AccessReview.find_grants
+        await owner.call("create_bucket", Bucket="gone")
+        monkeypatch.setattr(AccessReview, "find_grants", delete_and_find)
+        assert {"one", "two"} <= {grant.bucket for grant in (await world.admin("ListUserGrants", user="owner")).grants}
