@@ -238,7 +238,7 @@ claims: $(READY) ## destroy what real clusters say they can lose (SEEDS, SEED)
 	$(PY) -m tests.claims.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(KIND),--kind $(KIND)) $(if $(COMMIT),--commit $(COMMIT))
 
 company: $(READY) ## compare a company's access with a model (SEEDS, SEED)
-## needs slapd and make ldap; COMMIT=hash tests release 1.4
+## needs slapd and make ldap; COMMIT=hash tests release 1.5
 	$(PY) -m tests.company.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(COMMIT),--commit $(COMMIT))
 
 ageing: $(READY) ## take real daemons through 400 days with disk accidents

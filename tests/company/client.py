@@ -23,30 +23,45 @@ command_lock = threading.Lock()
 """Commands share stdout. Groups move under it too, because `ldap attach` fails if one vanishes while it is read."""
 
 
+_connect, _shared = session.admin, {}
+
+
 class RefusedError(Exception):
     """A step failed, so the seed has no result."""
 
 
-def dwctl(*words):
+def dwctl(context, *words):
     with command_lock, redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
-        code = run(command_tree, [*words, "--json"])
+        code = run(command_tree, [*words, f"--context={context}", "--json"])
     if code:
         raise RefusedError(f"dwctl {' '.join(words)}: {out.getvalue()}{err.getvalue()}")
-    return json.loads(out.getvalue().splitlines()[-1])
+    return json.loads((out.getvalue().splitlines() or ["{}"])[-1])
 
 
 @contextmanager
-def share_connection():
-    """Makes all commands use one connection, because connecting costs more than most of them do."""
-    with session.admin(None) as shared, patch.object(session, "admin", lambda _context: nullcontext(shared)):
-        yield
+def share_connection(context):
+    """Makes all commands for a cluster use one connection, because connecting costs more than most of them do."""
+    with _connect(context) as _shared[context]:
+        try:
+            yield
+        finally:
+            del _shared[context]
 
 
-def list_grants(method, **fields):
+def reuse_connections():
+    """Returns a context in which dwctl uses the connections of `share_connection`."""
+
+    def connect(context, **options):
+        return nullcontext(_shared[context]) if context in _shared else _connect(context, **options)
+
+    return patch.object(session, "admin", connect)
+
+
+def list_grants(context, method, **fields):
     """Makes the call of `access who` or `access of`. Unlike commands, it can run in many threads at once."""
-    with session.admin(None) as admin:
-        reply = admin.ask(getattr(admin.access, method), getattr(admin.access_pb, f"{method}Request")(**fields))
-    rest = list_grants(method, **fields | {"after": reply.next_after}) if reply.next_after else []
+    admin = _shared[context]
+    reply = admin.ask(getattr(admin.access, method), getattr(admin.access_pb, f"{method}Request")(**fields))
+    rest = list_grants(context, method, **fields | {"after": reply.next_after}) if reply.next_after else []
     return [*session.as_document(reply)["grants"], *rest]
 
 
@@ -57,11 +72,12 @@ def report(text):
 
 
 class Client:
-    """Connections of one thread."""
+    """One company's connections to a region."""
 
-    def __init__(self, node):
+    def __init__(self, region):
+        self.region, node = region, region.node
         settings = node.s3_settings()
-        self.admin, self._region = (settings["access_key"], settings["secret_key"]), settings["region"]
+        self.admin, self._signing_region = (settings["access_key"], settings["secret_key"]), settings["region"]
         self._s3, self._rest = HTTPConnection(node.s3, timeout=60), HTTPConnection(node.admin, timeout=60)
         self._host, self.requests = node.s3, 0
 
@@ -102,7 +118,7 @@ class Client:
         headers = headers | {"host": self._host, "x-amz-date": now, "x-amz-content-sha256": digest}
         if len(secrets) == 3:
             headers["x-amz-security-token"] = secrets[2]
-        names, scope = ";".join(sorted(headers)), f"{now[:8]}/{self._region}/{service}/aws4_request"
+        names, scope = ";".join(sorted(headers)), f"{now[:8]}/{self._signing_region}/{service}/aws4_request"
         lines = [request_line, *(f"{name}:{headers[name]}" for name in sorted(headers)), "", names, digest]
         text = "\n".join(["AWS4-HMAC-SHA256", now, scope, sha256("\n".join(lines).encode()).hexdigest()])
         signature = f"AWS4{secrets[1]}".encode()

@@ -12,6 +12,7 @@ HOME = "${ldap:username}"
 HERE, ELSEWHERE = "127.0.0.0/8", "192.0.2.0/24"
 EVERYONE, ACCOUNT = "everyone", "account"
 BY_DEFAULT, ATTACHED = "by default", "attached"
+SHARED = "shared"
 
 
 @dataclass(frozen=True)
@@ -34,7 +35,7 @@ class Rule:
 
 @dataclass(eq=False)
 class Identity:
-    """A local user, a person, a role or a group."""
+    """A local user, a person, a role, a group or an operator."""
 
     name: str
     exists: bool = True
@@ -48,6 +49,8 @@ class Identity:
     dn: str = ""
     own_buckets: str = ""
     """How the user has the policy `_own-buckets`, if at all."""
+    hidden_files: frozenset[str] = frozenset()
+    """What was in the trash when the user took over a deleted user's name."""
 
     def replace_default_policy(self):
         self.own_buckets = "" if self.own_buckets == BY_DEFAULT else self.own_buckets
@@ -72,11 +75,25 @@ class Credential:
     ended: bool = False
     parent: Credential | None = None
     role: Identity | None = None
+    region: str = ""
+    """The only region that knows a REST token."""
 
     @property
     def works(self):
         has_role = self.role is None or (self.role.exists and self.role in self.user.roles)
         return not self.ended and self.user.is_active and has_role and (self.parent is None or self.parent.works)
+
+
+@dataclass
+class Link:
+    """A link to a file in the folder SHARED, which an operator has signed with a user's key."""
+
+    id: str
+    target: str
+    bucket: str
+    key: Credential
+    creator: Identity
+    ended: bool = False
 
 
 @dataclass
@@ -86,6 +103,10 @@ class Bucket:
     """Whether an operator gave it to its owner."""
     rules: list[Rule] = field(default_factory=list)
     acl_writer: Identity | None = None
+    acl_readers: dict[str, Identity] = field(default_factory=dict)
+    """The user whom an object's ACL lets read it, by its name in the folder SHARED."""
+    trash: dict[str, str] = field(default_factory=dict)
+    """The region that deleted each file of the folder SHARED."""
 
 
 @dataclass
@@ -94,15 +115,37 @@ class Model:
     buckets: dict[str, Bucket] = field(default_factory=dict)
     users: list[Identity] = field(default_factory=list)
     credentials: list[Credential] = field(default_factory=lambda: [Credential(ANONYMOUS, ())])
+    links: list[Link] = field(default_factory=list)
 
-    def allows(self, user, role, kind, name, folder):
+    def upgrade(self):
+        """Makes the ownerships of local users grants. Returns the users whose `_own-buckets` changes."""
+        owners = [bucket.owner for bucket in self.buckets.values()]
+        for bucket in self.buckets.values():
+            bucket.is_granted = not bucket.owner.login
+        changed = [user for user in self.users if user.exists and user.own_buckets and (user.policies or user.groups)]
+        for user in changed:
+            user.own_buckets = ATTACHED if user in owners else ""
+        return changed
+
+    def opens(self, link):
+        is_valid = not link.ended and link.creator.exists and link.key.works
+        return is_valid and self.allows(link.key.user, None, "read", link.bucket, SHARED)
+
+    def list_trash(self, user, name):
+        """Returns the deleted files that a user may see and restore."""
+        may_restore = all(self.allows(user, None, kind, name, SHARED) for kind in ("read", "write"))
+        may_list = self.allows(user, None, "list", name, "")
+        return self.buckets[name].trash.keys() - user.hidden_files if may_restore and may_list else set()
+
+    def allows(self, user, role, kind, name, folder, file=""):
         """Decides a request of an active user, who may have assumed a role."""
         who, bucket = role or user, self.buckets[name]
         rules = [*bucket.rules, *self._list_rules(who), *(rule for rule in self._list_rules(user) if not rule.allows)]
         if effects := [rule.allows for rule in rules if rule.matches(who, kind, name, folder)]:
             return all(effects)
         owns = who is bucket.owner and (bucket.is_granted or bool(who.own_buckets))
-        return owns or (who is bucket.acl_writer and kind in {"write", "delete"})
+        reads = kind == "read" and who is bucket.acl_readers.get(file)
+        return owns or reads or (who is bucket.acl_writer and kind in {"write", "delete"})
 
     def can_reach(self, user, *request):
         """Returns whether any credential that the user can get is allowed the request."""

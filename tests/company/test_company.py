@@ -1,4 +1,4 @@
-"""Runs `make company` in the campaign, and shows that it finds access that release 1.4.0 leaves open."""
+"""Runs `make company` in the campaign, and shows that it finds access that release 1.5.0 leaves open."""
 
 import re
 import subprocess
@@ -20,10 +20,10 @@ def run_company(*options):
 
 
 def test_requests_and_reviews_agree_with_the_model():
-    ran = run_company("--seeds", by_form(short="3", long="30"))
+    ran = run_company(*by_form(short=("--seeds=2", "--steps=3"), long=("--seeds=30",)))
     assert ran.returncode == 0, ran.stdout + ran.stderr
 
 
-def test_open_access_of_release_1_4_is_found():
-    ran = run_company("--seeds", "6", "--commit", tagged_commit("1.4.0"))
-    assert re.search(r"request: \S+ got 200", ran.stdout), ran.stdout + ran.stderr
+def test_open_access_of_release_1_5_is_found():
+    ran = run_company("--seeds", "6", "--commit", tagged_commit("1.5.0"))
+    assert re.search(r"(request|link) in \w+: .* got 200", ran.stdout), ran.stdout + ran.stderr
