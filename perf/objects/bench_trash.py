@@ -16,7 +16,7 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median, quantiles
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from dwd.base.units import KIB, MIB
 from perf.harness.cluster import Cluster, dwctl, families
@@ -98,7 +98,7 @@ def measure_overwrites(period: str, disk_bytes: int, size: int, fills: float) ->
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dwd-trash-")))
         (disk := folder / "n1/data/devices/d0").mkdir(parents=True)
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={disk_bytes}", "tmpfs", disk], check=True)
-        stack.callback(subprocess.run, ["umount", "--lazy", disk], check=True)
+        stack.callback(subprocess.run, ["umount", "--lazy", str(disk)], check=True)
         stack.callback(dwctl, folder, "dev", "down", "--dir", str(folder), check=False)
         cluster = Cluster.up(folder, nodes=1, profile="auto")
         cluster.make_bucket(BUCKET)
@@ -106,7 +106,13 @@ def measure_overwrites(period: str, disk_bytes: int, size: int, fills: float) ->
         count = int(LIVE_SHARE * disk_bytes) // size
 
         def overwrite(fills: float) -> list[Result]:
-            load = {"bucket": BUCKET, "prefix": "file", "verb": "put", "concurrency": CLIENTS, "seconds": 600}
+            load: dict[str, Any] = {
+                "bucket": BUCKET,
+                "prefix": "file",
+                "verb": "put",
+                "concurrency": CLIENTS,
+                "seconds": 600,
+            }
             load["pause_seconds"] = CLIENTS * FILL_SECONDS * size / disk_bytes
             return [cluster.ask(size=size, count=count, **load) for _ in range(round(fills / LIVE_SHARE))]
 

@@ -1,19 +1,24 @@
-"""The Trash gRPC service, which lists the trash a page at a time."""
+"""The Trash gRPC service, which lists the trash a page at a time, and the trash's part of the cluster's status."""
 
 from __future__ import annotations
 
 from dwd.api.admin.rpc.base import Context
-from dwd.base.ids import hex_id, stamp_ms
+from dwd.base import gates
+from dwd.base.ids import CONTROL_GROUP, hex_id, stamp_ms
 from dwd.features.context import FeatureContext
 from dwd.features.trash.selection import PAGE_ENTRIES, Selection
+from dwd.features.trash.survey import compute_reach_seconds, get_survey
 from dwd.meta.core.shard.trash.commands import TrashEntry
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
+from dwd.meta.trash.settings import trash_seconds
 from dwd.objects.context import version_id
 from dwd.objects.restore_plan import list_offers, preview
 from dwd.objects.trash_entries import format_cursor, format_entry_id, parse_cursor
+from dwd.pb.admin.v1 import admin_pb2, trash_pb2_grpc
 from dwd.pb.admin.v1 import trash_pb2 as pb
-from dwd.pb.admin.v1 import trash_pb2_grpc
+
+REMOTE_SECONDS = 5.0
 
 
 class TrashServicer(trash_pb2_grpc.TrashServicer):
@@ -81,3 +86,17 @@ def _describe_entry(entry: TrashEntry) -> pb.TrashEntryInfo:
         access_key=entry.access_key,
         restored=entry.restored,
     )
+
+
+async def add_trash(context: FeatureContext, reply: admin_pb2.ClusterStatusReply) -> None:
+    """Adds the period, and the contents if every shard can be read."""
+    if context.meta.version(CONTROL_GROUP) < gates.TRASH:  # an old store reports its status while it upgrades itself
+        return
+    reply.trash.period_seconds = trash_seconds(context.meta.view.topology())
+    survey = get_survey(context)
+    if reply.unknown_shards or await survey.refresh(remote_seconds=REMOTE_SECONDS):
+        return
+    totals = survey.list_totals()
+    reply.trash.entries = sum(total.entries for total in totals)
+    reply.trash.bytes = sum(total.size for total in totals)
+    reply.trash.reach_seconds = compute_reach_seconds(totals, reply.now_unix_ms)

@@ -111,7 +111,7 @@ class Evictor:
         EVICTED.add(entries, bucket=bucket)
         age_seconds = max(0, self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000
         period_seconds = trash_seconds(self._meta.view.topology(), bucket)
-        reach = self._reaches[bucket] = self._reaches.pop(bucket, None) or Reach(now)
+        reach = self._reaches[bucket] = self._reaches.pop(bucket, Reach(now))
         reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
         if len(self._reaches) > FOLLOWED_MAX:
             del self._reaches[next(iter(self._reaches))]

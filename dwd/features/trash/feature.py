@@ -34,7 +34,7 @@ FEATURE = Feature(
         CONSOLE_PAGES.add("dwd.features.trash.pages:PAGES"),
         KINDS.add("dwd.features.trash.kinds:KINDS"),
         ALERT_RULES.add("dwd.features.trash.alerts:SECTIONS"),
-        CLUSTER_STATUS.add("dwd.features.trash.status:add_trash"),
+        CLUSTER_STATUS.add("dwd.features.trash.api:add_trash"),
         DOCTOR_CHECKS.add("dwd.features.trash.doctor:CHECKS"),
         MACHINE_FACTS.add("dwd.features.trash.doctor:count_trash_as_free"),
     ),

@@ -26,9 +26,9 @@ from dwd.base.versions import Versioning
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
 from dwd.features.trash import bundle_sweep, doctor, emptied_worker, space_worker
+from dwd.features.trash.api import add_trash
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
 from dwd.features.trash.disks import LocalDisks
-from dwd.features.trash.status import add_trash
 from dwd.meta.core.control.commands import CreateUser, Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.records import table
