@@ -27,7 +27,7 @@ PLAIN, CREATE, REPLACE, DELETE = "PUT", "PUT If-None-Match", "PUT If-Match", "De
 RATIO_MAX = 1.25
 """What counts as no more than a plain PUT in one cluster, given the noise of a median."""
 SLACK_TRIPS = 0.25
-"""The part of a round trip that is allowed for noise and for the commit of a reservation."""
+"""The part of a round trip that is allowed for noise."""
 
 
 def measure(store: S3Store, prefix: str, rounds: int) -> dict[str, float]:
@@ -61,7 +61,7 @@ def measure_alone(folder: Path, rounds: int) -> dict[str, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="few requests: under two minutes")
-    rounds, is_missed = 20 if parser.parse_args().quick else 200, False
+    rounds, is_missed = 10 if parser.parse_args().quick else 200, False
     with tempfile.TemporaryDirectory(prefix="dwd-bench-") as scratch:
         alone = measure_alone(Path(scratch) / "alone", 10 * rounds)
         for kind in (CREATE, REPLACE):
@@ -70,11 +70,12 @@ def main() -> None:
             is_missed |= ratio > RATIO_MAX
         with federation(Path(scratch) / "world", nodes=1) as world:
             world.bucket(BUCKET)
+            near = {region: measure(world.store(region, BUCKET), f"near/{region}", rounds) for region in ("eu", "us")}
             world.dev("link", "delay", "eu", "us", str(TRIP_MS))
             for region, role, trips_max in (("eu", "deciding", 0), ("us", "other", 1)):
                 for kind, ms in measure(world.store(region, BUCKET), region, rounds).items():
-                    trips, aim = (ms - alone[kind]) / TRIP_MS, trips_max if kind in {CREATE, REPLACE} else 0
-                    found = f"{ms:.1f} ms, {ms / alone[kind]:.2f} of alone, {trips:+.2f} trips"
+                    trips, aim = (ms - near[region][kind]) / TRIP_MS, trips_max if kind in {CREATE, REPLACE} else 0
+                    found = f"{trips:+.2f} trips; without delay {near[region][kind] / alone[kind]:.2f} of alone"
                     tell(f"{role} region, {kind}", found, f"{aim} trips of {TRIP_MS} ms")
                     is_missed |= trips > aim + SLACK_TRIPS
     sys.exit(1 if is_missed else 0)

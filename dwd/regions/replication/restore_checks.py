@@ -129,8 +129,8 @@ class RestoreChecks:
             message = f"region {notice.region.name} restores bucket {row.name}, and cannot be asked what is missing"
             raise Unavailable(NOT_HERE_YET, message, hint="try again; if it is lost, fail it over") from error
         if answer.code:
-            error = MissingObject(answer.code, f"in region {notice.region.name}, {answer.message}")
-            raise error.with_headers(answer.headers)
+            missing = MissingObject(answer.code, f"in region {notice.region.name}, {answer.message}")
+            raise missing.with_headers(answer.headers)
 
     async def _report_missing(self, asking: Region, ask: AskRestored) -> RestoredAnswer:
         view, deadline = self._meta.view, self._context.clock.monotonic() + LOCAL_SECONDS
