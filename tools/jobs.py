@@ -118,9 +118,10 @@ ARGUMENTS: dict[str, dict[str, str]] = {
     },
     "bucket.mirror": {
         **TRANSFER,
-        "every*": "How often to check for changes, such as `10m`.",
+        "every*": "How often to compare both sides, such as `10m`. An outward mirror follows changes in between.",
         "outward": "`yes` copies from this cluster to the remote.",
         "delete": "`yes` also mirrors deletions.",
+        "no_tags": "`yes` leaves out tags, for a target that keeps none.",
     },
     "bucket.profile": {
         **BUCKET,

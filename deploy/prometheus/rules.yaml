@@ -968,19 +968,30 @@ groups:
       severity: warning
     annotations:
       summary: Bucket mirror {{ $labels.job_id }} is incomplete
-      description: The mirror cannot copy or delete some objects. It mirrors the others, and tries again in each pass. The target lacks these objects, or has outdated copies of them.
+      description: The mirror cannot copy or delete some objects. It mirrors the others, and keeps trying. The target lacks these objects, or has outdated copies of them.
       command: dwctl bucket compare {{ $labels.job_id }}
       runbook: docs/how-to/import.md#find-what-is-missing
+  - alert: MirrorLagging
+    expr: max by (cluster, job_id) (dwd_transfer_mirror_overdue_seconds) > 900
+    for: 1m
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Bucket mirror {{ $labels.job_id }} is behind
+      description: The mirror has not been in sync for a long time. It is paused, slow, cut off, or has pending keys. If the source is lost now, the target lacks recent changes.
+      command: dwctl bucket mirrors
+      runbook: docs/how-to/mirror.md#watch-the-lag
   - alert: MirrorTargetChanged
     expr: max by (cluster, job_id) (dwd_transfer_mirror_foreign_writes) > 0
     keep_firing_for: 1m
     labels:
       severity: warning
     annotations:
-      summary: Mirror {{ $labels.job_id }} has paused, because others use its target
-      description: The target changed while the mirror was interrupted, for example because applications failed over. Or another job of this cluster uses the target, and the two cannot share it. The bucket lacks those changes, and its own changes are not mirrored.
-      command: dwctl job show {{ $labels.job_id }}
-      runbook: docs/how-to/import.md#when-others-wrote-to-the-target
+      summary: Others use the target of mirror {{ $labels.job_id }}
+      description: Others wrote to the target, for example because applications failed over. Or another job of this cluster uses the target, and the two cannot share it. The source lacks those changes, and its own changes to the same keys are not mirrored.
+      command: dwctl bucket mirrors
+      runbook: docs/how-to/mirror.md#when-others-wrote-to-the-target
   - alert: JobFailed
     expr: sum by (cluster, kind) (((dwd_jobs_ended_total{state="failed"} unless dwd_jobs_ended_total{state="failed"} offset 1h) and on (cluster, node) dwd_process_uptime_seconds offset 1h) or increase(dwd_jobs_ended_total{state="failed"}[1h])) >= 1
     keep_firing_for: 1m

@@ -54,7 +54,7 @@ def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
     """Returns a profile's keys from the texts of the credentials and config files. Pass "" for a missing file.
 
     Raises NotFound aws.no_such_profile. Raises InvalidArgument aws.profile if a file cannot be parsed, or if the
-    profile has no stored keys.
+    profile has no stored keys. That error has the field `indirect` if a program or a service provides them.
     """
     settings = {**_parse_section(config, _config_section_name(profile)), **_parse_section(credentials, profile)}
     if not settings:
@@ -65,11 +65,16 @@ def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
         )
     if not settings.get("aws_access_key_id") or not settings.get("aws_secret_access_key"):
         source = next((name for name in _INDIRECT if name in settings), "")
-        raise InvalidArgument(
+        error = InvalidArgument(
             "aws.profile",
             f"profile {profile[:64]!r} has no keys" + (f": it gets them through {source}" if source else ""),
-            hint="run `aws configure export-credentials --format env` to get temporary keys",
+            hint=(
+                "for a remote, put the profile on the nodes and pass --node-profile; for short work, "
+                "run `aws configure export-credentials --format env` to get temporary keys"
+            ),
         )
+        error.fields.update({"indirect": source} if source else {})
+        raise error
     return AwsKeys(
         access_key=settings["aws_access_key_id"],
         secret_key=settings["aws_secret_access_key"],

@@ -87,7 +87,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         MergeKind(Steps(meta, clock, pin_guard.may_remove_block_lists)),
         MoveKind(meta=meta, survey=context.shards.survey, clock=clock),
         ImportKind(places, mirrors, target_guard),
-        MirrorKind(places, target_guard, mirrors),
+        MirrorKind(places, mirrors, target_guard),
         *failover_kinds(regions.failover),
         regions.leaving,
         LeaderFailover(failover),

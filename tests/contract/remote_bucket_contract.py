@@ -16,7 +16,7 @@ import pytest
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
-from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteReader
+from dwd.objects.s3client.ports import RemoteBucket, RemoteReader
 from dwd.objects.values import Checksum, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
 
@@ -149,8 +149,8 @@ class RemoteBucketContract:
         assert await bucket.parts("k", upload) == tuple(made)
         etag = await bucket.complete_upload("k", upload, made)
         assert etag == composite_etag([part.etag for part in made])
-        if isinstance(bucket, MayDropTags):
-            await bucket.ensure_tags("k", HEADERS.tags, etag=etag)
+        if self.headers.tags:
+            await bucket.set_tags("k", HEADERS.tags)  # Ceph 16 ignores the tags of an upload in parts
         if self.tells_parts:
             assert await bucket.first_part_bytes("k", etag=etag) == PART_BYTES
         reader = await bucket.open("k", etag=etag)

@@ -77,7 +77,10 @@ def export(cluster: Cluster) -> Any:
 
 
 def test_example_has_every_section() -> None:
-    assert yaml.safe_load(EXAMPLE.read_text()).keys() == {kind.name for kind in list_kinds() if kind.handler}
+    elsewhere = {"mirrors"}  # they need an S3 server, which test_mirror_clouds.py has
+    assert yaml.safe_load(EXAMPLE.read_text()).keys() | elsewhere == {
+        kind.name for kind in list_kinds() if kind.handler
+    }
 
 
 @pytest.mark.slow

@@ -52,9 +52,6 @@ def test_every_command_of_the_page_does_what_it_says(cluster: Cluster, old: str)
     for line in commands:
         words = shlex.split(OTHER_SERVERS.sub(old, line))
         assert words[0] == "dwctl"
-        if "--foreign-writes" in words:  # test_mirror_outage.py runs it for a mirror that has paused
-            assert "has paused for foreign writes" in cluster.dwctl(*words[1:], json_out=False).err
-            continue
         if "JOB" in words:
             job = until("the mirror is in step", lambda: mirror(cluster))["job"]
             words[words.index("JOB")] = job

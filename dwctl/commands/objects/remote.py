@@ -61,25 +61,28 @@ def add(
     node_profile: Annotated[
         str, typer.Option(help="Do not store credentials: each node reads them from this AWS profile.")
     ] = "",
+    node_role: Annotated[
+        bool, typer.Option("--node-role", help="Do not store credentials: each node uses its pod's or instance's role.")
+    ] = False,
 ) -> None:
     """Add a remote S3 server, or update its credentials. They are stored encrypted and are never shown again.
 
     Omitted connection options keep their values, and an empty --ca removes the certificate. The endpoint cannot be
     changed while the remote stores blocks of a storage class.
     """
-    uses_node_keys = node_environment or bool(node_profile)
-    if uses_node_keys and (profile or access_key or secret_file or (node_environment and node_profile)):
-        raise InvalidArgument(
-            "remote.keys", "specify only one source of credentials: this machine, --node-environment or --node-profile"
-        )
-    keys = None if uses_node_keys else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
+    choices = {"environment": node_environment, "profile": node_profile, "role": node_role}
+    node_sources = [source for source, is_chosen in choices.items() if is_chosen]
+    if len(node_sources) > 1 or (node_sources and (profile or access_key or secret_file)):
+        sources = "this machine, --node-environment, --node-profile or --node-role"
+        raise InvalidArgument("remote.keys", f"specify only one source of credentials: {sources}")
+    keys = None if node_sources else find_keys(access_key=access_key, secret_file=secret_file, profile=profile)
     request = client.remotes_pb.SetRemoteRequest(
         name=name,
         endpoint=endpoint or (keys.endpoint if keys else ""),
         region=region or (keys.region if keys else ""),
         virtual_host=virtual_host,
         authority=None if ca is None else read_authority(Path(ca) if ca else None),
-        source="environment" if node_environment else "profile" if node_profile else "stored",
+        source=node_sources[0] if node_sources else "stored",
         profile=node_profile,
         access_key=keys.access_key if keys else "",
         secret_key=keys.secret_key if keys else "",
@@ -147,4 +150,4 @@ def describe_remote_keys(remote: remotes_pb2.RemoteInfo) -> str:
     """Returns the remote's access key ID if the cluster stores its credentials, or else where the nodes read them."""
     if remote.source == "profile":
         return f"from each node's profile {remote.profile}"
-    return remote.access_key if remote.source == "stored" else "from each node's environment"
+    return remote.access_key if remote.source == "stored" else f"from each node's {remote.source}"

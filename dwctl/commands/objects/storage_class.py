@@ -38,6 +38,7 @@ def set_(
     name: Annotated[str, typer.Argument(help="The storage class, such as GLACIER.")],
     profile: Annotated[str, typer.Argument(help="A profile from `dwctl profile list`, or default.")] = "",
     remote: Annotated[str, typer.Option(help="REMOTE/BUCKET[/PREFIX]: store this class's data there, encrypted.")] = "",
+    remote_class: Annotated[str, typer.Option(help="The remote's storage class for it, such as GLACIER_IR.")] = "",
 ) -> None:
     """Set how new objects of a storage class are stored.
 
@@ -46,7 +47,9 @@ def set_(
     if bool(profile) == bool(remote):
         raise typer.BadParameter("specify either a profile or --remote")
     wanted = "" if profile == DEFAULT else profile
-    request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
+    request = client.lifecycle_pb.SetStorageClassRequest(
+        name=name, profile=wanted, depot=remote, remote_class=remote_class
+    )
     reply = client.change(client.lifecycle.SetStorageClass, request)
     _print_storage_classes(sink, reply)
     for warning in reply.warnings:

@@ -1,16 +1,17 @@
-"""dwctl bucket import, mirror, mirrors and compare: copy objects between this cluster and other S3 servers."""
+"""dwctl bucket import, mirror, mirrors, compare and resolve: copy objects to and from other S3 servers."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.gaps import reserve_exit_for_findings
-from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, run_job
+from dwctl.jobs import DryRunFlag, JobOptions, WaitFirstJobFlags, drop_empty, follow_job, run_job
 from dwctl.key_lists import print_key_list
-from dwctl.output import Output
+from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
@@ -48,18 +49,23 @@ def import_(
     delete: Annotated[
         bool, typer.Option("--delete", help="With --versions, delete imported versions that the source no longer has.")
     ] = False,
+    current_only: Annotated[
+        bool, typer.Option("--current-only", help="Leave out the old versions and locks of a versioned source.")
+    ] = False,
     foreign_writes: Annotated[
-        bool, typer.Option("--foreign-writes", help="Copy only what others wrote to the target of a paused mirror.")
+        bool, typer.Option("--foreign-writes", help="Copy only what others wrote to the target of a mirror.")
     ] = False,
 ) -> None:
     """Import a bucket from another S3 server, and verify the copy.
 
     Keys, content types, metadata and tags are preserved. Rerun the command to copy later changes.
     """
+    if versions and current_only:
+        raise InvalidArgument("transfer.arguments", "`--current-only` excludes `--versions`")
     remote_bucket, prefix = parse_url(source)
     arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": bucket, "rate": rate}
     arguments |= {"replace": "all"} if replace_all else {}
-    arguments |= {"versions": "yes" if versions else "", "delete": "yes" if delete else ""}
+    arguments |= {"versions": "yes" if versions else "no" if current_only else "", "delete": "yes" if delete else ""}
     arguments |= {"foreign_writes": "yes" if foreign_writes else ""}
     run_job(client, sink, "bucket.import", drop_empty(**arguments), flags)
 
@@ -75,7 +81,9 @@ def mirror(
         typer.Argument(help="The destination: a local bucket for a remote source, or s3://BUCKET for a local source."),
     ],
     remote: RemoteOption,
-    every: Annotated[str, typer.Option(help="How often to check for changes, such as 30s, 10m, 1h or 1d.")] = "10m",
+    every: Annotated[
+        str, typer.Option(help="How often to compare both sides; default: 10m, or 7d for a source in this cluster.")
+    ] = "",
     delete: Annotated[
         bool, typer.Option("--delete", help="Delete objects from the mirror when they are deleted from the source.")
     ] = False,
@@ -83,20 +91,21 @@ def mirror(
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     versions: VersionsFlag = False,
+    no_tags: Annotated[bool, typer.Option("--no-tags", help="Leave out tags, for a server that keeps none.")] = False,
 ) -> None:
     """Continuously mirror a bucket to or from another S3 server.
 
-    The mirror runs until its job is cancelled. Check its lag with `dwctl bucket mirrors`, and control it with `dwctl
-    job pause`, `resume` and `cancel`.
+    Changes to a bucket in this cluster are copied at once. The mirror runs until its job is cancelled. Check its lag
+    with `dwctl bucket mirrors`, and control it with `dwctl job pause`, `resume` and `cancel`.
     """
     outward = not source.startswith(SCHEME)
     if outward != target.startswith(SCHEME):
         raise InvalidArgument("bucket.mirror", "one side must be a bucket in this cluster and the other s3://BUCKET")
     remote_bucket, prefix = parse_url(target if outward else source)
     arguments = {"remote": remote, "there": remote_bucket, "prefix": prefix, "here": source if outward else target}
-    arguments |= {"rate": rate, "every": str(parse_duration(every))}
+    arguments |= {"rate": rate, "every": str(parse_duration(every or ("7d" if outward else "10m")))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
-    arguments |= {"versions": "yes" if versions else ""}
+    arguments |= {"versions": "yes" if versions else "", "no_tags": "yes" if no_tags else ""}
     run_job(client, sink, "bucket.mirror", drop_empty(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
 
 
@@ -135,7 +144,43 @@ def mirrors(client: Client, sink: Output) -> None:
     sink.table(table("mirrors", columns, rows), {"mirrors": [as_document(m) for m in entries]})
     for entry in entries:
         if entry.waits_for and entry.health != "in sync":
-            sink.note(f"{entry.job} waits for {escape_invisible(entry.waits_for)}")
+            sink.note(f"{entry.job or 'a mirror'} waits for {escape_invisible(entry.waits_for)}")
+
+
+class Side(StrEnum):
+    SOURCE = "source"
+    TARGET = "target"
+
+
+def resolve(
+    client: Client,
+    sink: Output,
+    job: Annotated[str, typer.Argument(help="A mirror from `dwctl bucket mirrors`, such as j142.")],
+    keep: Annotated[Side, typer.Option(help="Whose objects win where others wrote to the mirror's target.")],
+    yes: YesFlag = False,
+) -> None:
+    """Decide about what others wrote to a mirror's target.
+
+    With --keep target, those objects are imported, and replace the source's. With --keep source, the mirror is replaced
+    by a new one, which overwrites them. List them first with `dwctl bucket compare`.
+    """
+    info = client.ask(client.jobs.GetJob, client.jobs_pb.GetJobRequest(job=job))
+    arguments = dict(info.arguments)
+    if info.kind != "bucket.mirror" or info.over:
+        raise InvalidArgument("transfer.arguments", f"job {job} is no active mirror", hint="see `dwctl bucket mirrors`")
+    if keep is Side.SOURCE:
+        _ = client.ask(client.jobs.PlanJob, client.jobs_pb.PlanJobRequest(kind=info.kind, arguments=arguments))
+        confirm(f"Overwrite what others wrote to the target of {job}?", yes=yes, name=job)
+        _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
+        _ = follow_job(client, Output(as_json=True), job)
+        run_job(client, sink, info.kind, arguments, JobOptions(yes=True, wait=False))
+    elif arguments.get("outward") == "yes":
+        pair = {name: arguments.get(name, "") for name in ("remote", "there", "prefix", "here", "rate")}
+        options = JobOptions(yes=yes, wait=True)
+        run_job(client, sink, "bucket.import", drop_empty(**pair, foreign_writes="yes", replace="all"), options)
+    else:
+        hint = f"they stay as they are; to switch to this cluster, run `dwctl job cancel {job}`"
+        raise InvalidArgument("transfer.arguments", "a mirror into this cluster never writes to its source", hint=hint)
 
 
 def compare(
@@ -190,8 +235,9 @@ def format_mirror_lag(mirror: remotes_pb2.MirrorInfo) -> str:
 
 
 def register_commands(app: typer.Typer) -> None:
-    """Registers `import`, `mirror`, `mirrors` and `compare` under `dwctl bucket`."""
+    """Registers `import`, `mirror`, `mirrors`, `compare` and `resolve` under `dwctl bucket`."""
     app.command("import", epilog="Example: dwctl bucket import s3://photos photos --remote minio --dry-run")(import_)
     app.command(epilog="Example: dwctl bucket mirror s3://photos photos --remote minio --every 10m")(mirror)
     app.command(epilog="Example: dwctl bucket mirrors --json")(mirrors)
     app.command(epilog="Example: dwctl bucket compare j142 --json")(compare)
+    app.command(epilog="Example: dwctl bucket resolve j142 --keep target")(resolve)

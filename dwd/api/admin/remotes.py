@@ -13,10 +13,14 @@ import structlog
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import REMOTE_CHECKS
+from dwd.api.admin.reservations import list_reservations
 from dwd.api.admin.storage_classes import forget_tiers, require_unused_tiers
+from dwd.base import gates
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.notifications import MINIO_WEBHOOK, WEBHOOK_KEYS
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.rows import KeySource, RemoteRow
@@ -24,8 +28,10 @@ from dwd.net.http.tls import client_context
 from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, normalize_endpoint
 from dwd.objects.s3client.core.requests import Request
+from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.remote_features import feature_settings
 from dwd.objects.transfer.remote_routes import forget_route, record_route
+from dwd.objects.transfer.remotes import temporary_keys_error
 
 _REGION = re.compile(r"[a-z0-9-]{1,32}")
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
@@ -80,8 +86,12 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     check_remote(spec)
     spec = replace(spec, endpoint=normalize_address(spec.endpoint, spec.access_key) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
+    if spec.source is KeySource.ROLE and context.meta.version(CONTROL_GROUP) < gates.REMOTE_OPTIONS:
+        raise version_needed_error("a remote that uses the node's role", gates.REMOTE_OPTIONS)
     if existing is not None:
         spec = _merge_with_existing(spec, existing)
+    if existing is not None and spec.session_token:
+        await _require_no_lasting_work(context, existing)
     if existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
         _ = await require_unused_tiers(context, spec.name)
@@ -108,6 +118,15 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     if existing is None or existing.endpoint != stored.endpoint:
         await record_route(context.meta, stored, deadline=context.deadline())
     return stored
+
+
+async def _require_no_lasting_work(context: AdminContext, row: RemoteRow) -> None:
+    """Raises InvalidArgument if lasting keys that are in use would be replaced. Temporary ones may be refreshed."""
+    if row.source is KeySource.STORED and context.remotes.decrypt_stored_keys(row.name).session_token:
+        return
+    used = {reservation.remote for reservation in await list_reservations(context) if not reservation.is_retired}
+    if row.name in used | {mirror.spec.between.remote for mirror in list_mirrors(context.meta.view)}:
+        raise temporary_keys_error(row.name)
 
 
 def normalize_address(url: str, access_key: str) -> str:

@@ -33,7 +33,11 @@ async def list_reservations(context: AdminContext) -> list[Reservation]:
 
 
 async def require_unreserved(context: AdminContext, wanted: Reservation, location: str) -> None:
-    """Raises Conflict remote.overlap if a new location overlaps that of another owner, or a job's target."""
+    """Raises Conflict remote.overlap if a new location overlaps that of another owner, or a job's target.
+
+    Raises InvalidArgument if its remote's keys will expire.
+    """
+    await context.remotes.require_lasting_keys(wanted.remote)
     for existing in await list_reservations(context):
         if existing.owner == wanted.owner or not existing.overlaps(*wanted.prefixes):
             continue

@@ -25,6 +25,7 @@ from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.shard.commands import GetSchemeUse
+from dwd.objects.tiering.remote_tiers import name_class_setting
 
 ASK_SECONDS = 5.0
 ON_THEIR_WAY_SECONDS = 120
@@ -68,8 +69,10 @@ async def set_storage_class(context: AdminContext, name: str, profile: str, *, b
     await change(context, [parse_edit(CLASS_PLACES[name], profile or None)], by=by)
 
 
-async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
+async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str, remote_class: str = "") -> None:
     """Assigns a remote tier to a storage class, after a test write, read and delete on that tier.
+
+    `remote_class` is the server's storage class for new blocks. If it is empty, the tier keeps its class.
 
     Raises InvalidArgument, NotFound for an unknown remote, Conflict if the location overlaps other data, or the test's
     error.
@@ -78,6 +81,10 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
     remote_tier = parse_remote_tier(text)
     await require_unreserved(context, reserve_tier(context, remote_tier), str(remote_tier))
     await context.depots.check(remote_tier, deadline=context.deadline())
+    if remote_class:
+        bucket = await context.remotes.bucket(remote_tier.remote, remote_tier.bucket)
+        await bucket.check_storage_class(remote_class, context.depots.object_key(remote_tier, ""))
+        await _store_setting(context, name_class_setting(remote_tier.scheme), remote_class)
     await _store_setting(context, remote_tier.scheme, str(remote_tier))
     await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)
 
@@ -134,6 +141,7 @@ async def require_unused_tiers(context: AdminContext, remote: str) -> tuple[str,
 async def forget_tiers(context: AdminContext, remote_tiers: tuple[str, ...]) -> None:
     """Deletes the settings that define these remote tiers, after their remote was removed."""
     for scheme in remote_tiers:
+        await _store_setting(context, name_class_setting(scheme), "")
         await _store_setting(context, scheme, "")
 
 

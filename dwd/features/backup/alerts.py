@@ -45,12 +45,31 @@ RULES = (
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
         summary="Bucket mirror {job_id} is incomplete",
-        meaning="The mirror cannot copy or delete some objects. It mirrors the others, and tries again in each pass.",
+        meaning="The mirror cannot copy or delete some objects. It mirrors the others, and keeps trying.",
         impact="The target lacks these objects, or has outdated copies of them.",
         diagnosis="List the objects. `dwctl bucket mirrors` shows the first cause.",
         command="dwctl bucket compare {job_id}",
         mitigation="Repair, restore or delete the objects in the source, or correct the remote's permissions.",
         runbook="docs/how-to/import.md#find-what-is-missing",
+    ),
+    Rule(
+        name="MirrorLagging",
+        condition=Threshold(
+            build_gauge_signal("dwd.transfer.mirror.overdue", "job_id", of_leader=True),
+            Is.ABOVE,
+            15 * MINUTE,
+            "Seconds behind: {value}",
+        ),
+        severity=Severity.WARNING,
+        for_seconds=MINUTE,
+        clear_seconds=MINUTE,
+        summary="Bucket mirror {job_id} is behind",
+        meaning="The mirror has not been in sync for a long time. It is paused, slow, cut off, or has pending keys.",
+        impact="If the source is lost now, the target lacks recent changes.",
+        diagnosis="Read the mirror's lag, and what it waits for.",
+        command="dwctl bucket mirrors",
+        mitigation="Restore the connection to the remote, resume the mirror, or start it again with a higher rate.",
+        runbook="docs/how-to/mirror.md#watch-the-lag",
     ),
     Rule(
         name="MirrorTargetChanged",
@@ -63,19 +82,19 @@ RULES = (
         severity=Severity.WARNING,
         for_seconds=0,
         clear_seconds=MINUTE,
-        summary="Mirror {job_id} has paused, because others use its target",
+        summary="Others use the target of mirror {job_id}",
         meaning=(
-            "The target changed while the mirror was interrupted, for example because applications failed over. "
+            "Others wrote to the target, for example because applications failed over. "
             "Or another job of this cluster uses the target, and the two cannot share it."
         ),
-        impact="The bucket lacks those changes, and its own changes are not mirrored.",
+        impact="The source lacks those changes, and its own changes to the same keys are not mirrored.",
         diagnosis="Read which objects changed or which job overlaps, and the commands to go on.",
-        command="dwctl job show {job_id}",
+        command="dwctl bucket mirrors",
         mitigation=(
-            "Import the changes and resume the mirror. To overwrite them, cancel it and start a new one. "
+            "Decide with `dwctl bucket resolve` which side to keep. "
             "Give one of two overlapping jobs another bucket or prefix."
         ),
-        runbook="docs/how-to/import.md#when-others-wrote-to-the-target",
+        runbook="docs/how-to/mirror.md#when-others-wrote-to-the-target",
     ),
     Rule(
         name="JobFailed",

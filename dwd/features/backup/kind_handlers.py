@@ -73,6 +73,8 @@ class RepositoryEntry(Entry):
     """The public keys that open the backups. A new repository requires one."""
     escrows: Names | None = None
     lock_days: Days | None = None
+    remote_class: str | None = None
+    """The remote's storage class for the files with object data. It cannot be changed."""
     upkeep: dict[Keyword, UpkeepEntry] | None = None
     """Maintenance schedules by task name: `catalogue`, `content`, `restore` or `prune`."""
     identity: Secret = None
@@ -141,7 +143,11 @@ class RepositoryHandler(Handler[RepositoryEntry]):
                 if (timetable := times.get(status.schedule_name(name, work)))
             }
             entries[name] = RepositoryEntry(
-                location=stored[name].location, read_only=stored[name].read_only, upkeep=upkeep, **on_target
+                location=stored[name].location,
+                read_only=stored[name].read_only,
+                remote_class=stored[name].remote_class or None,
+                upkeep=upkeep,
+                **on_target,
             )
         return entries
 
@@ -167,7 +173,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         _check_recipients(wanted)
         calls, upkeep = [], self._plan_maintenance(name, wanted, None if wanted.take_over else current)
         if current:
-            require_unchanged(wanted, current, "location", hint="add a repository with another name")
+            require_unchanged(wanted, current, "location", "remote_class", hint="add a repository with another name")
             if current.recipients is None and any(getattr(wanted, key) is not None for key in _ON_TARGET):
                 current = await self._inspect(
                     current, repos(self._dr).decrypt_secret(await require_repo(self._dr, name))
@@ -178,6 +184,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             current = await self._preview_addition(wanted)
             keys = {"identity": reveal_secret(wanted.identity), "take_over": wanted.take_over}
             fields = keys if wanted.identity else wanted.model_dump(include=set(_ON_TARGET), exclude_none=True)
+            fields |= {"remote_class": wanted.remote_class} if wanted.remote_class else {}
             calls.append(Call("Repositories/AddRepository", {"name": name, "location": wanted.location, **fields}))
         if wanted.lock_days is not None:
             require_unchanged(wanted, current, "lock_days", hint="omit it, or create a repository in another location")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from copy import copy
@@ -10,7 +12,7 @@ from dataclasses import replace
 
 import aiohttp
 
-from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.numbers import parse_number
 from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
@@ -18,6 +20,7 @@ from dwd.objects.s3client.core import answers
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.features import (
     ASSUMED,
+    PROBE_NAME,
     Feature,
     Features,
     choose_condition_feature,
@@ -43,19 +46,23 @@ from dwd.objects.s3client.probe import FeatureStore, probe
 from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.server import Server, lowercase_headers
 from dwd.objects.s3client.upload_body import SentBody
-from dwd.objects.s3protocol.dates import parse_iso_date
+from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
+DATE_SECONDS = 1.0
+"""The resolution of the header Date."""
 _FOLDER_CHARACTERS_MAX = 240
 """The longest key prefix for the object that tests a server's features. The whole key must fit into 1,024 bytes."""
+_CLASS_NAME = re.compile(r"[A-Z][A-Z0-9_]{0,39}")
+_ARCHIVES = frozenset({"GLACIER", "DEEP_ARCHIVE"})
 _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
 class HttpBucket:
-    """Lists, reads and writes a bucket on another S3 server. It implements `RemoteBucket` and `MayDropTags`."""
+    """Lists, reads and writes a bucket on another S3 server. It implements `RemoteBucket`."""
 
     def __init__(
         self,
@@ -73,6 +80,8 @@ class HttpBucket:
         self._store = store
         self._refused: set[Feature] = set()
         self._probe_refused = False
+        self._deletes_by_etag = True
+        self._storage_class = ""
         self.insist = self.executor.insist
 
     def with_version(self, version: str) -> HttpBucket:
@@ -80,6 +89,20 @@ class HttpBucket:
         view = copy(self)
         view.executor = self.executor.with_version(version)
         return view
+
+    def with_storage_class(self, name: str) -> HttpBucket:
+        """Returns a copy of this client whose uploads name the server's storage class, or its default for ""."""
+        view = copy(self)
+        view._storage_class = name  # noqa: SLF001 - of the same class
+        return view
+
+    async def check_storage_class(self, name: str, folder: str) -> None:
+        """Raises unless the server stores readable objects in this class. It only begins and aborts an upload."""
+        if not _CLASS_NAME.fullmatch(name) or name in _ARCHIVES:
+            message = f"{name[:40]!r} is not a storage class whose objects can be read at once"
+            raise InvalidArgument("remote.storage_class", message, hint="use one such as STANDARD_IA or GLACIER_IR")
+        key = folder + PROBE_NAME
+        await self.abort_upload(key, await self.with_storage_class(name).begin_upload(key))
 
     async def detect_features(self, folder: str) -> Features:
         """Returns the server's optional features. If they are unknown, probes them by writing under `folder`."""
@@ -194,19 +217,28 @@ class HttpBucket:
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         async with self._enforce_precondition(key, precondition) as conditions:
-            request_headers = {**build_metadata_headers(headers), **conditions}
+            request_headers = {**await self._build_headers(key, headers), **conditions}
             return await self._send(Request(method="PUT", key=key, headers=request_headers, streams=True), body)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
-        answer = await self.executor.ask(build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
+        if not self._deletes_by_etag:
+            objects = [replace(entry, etag="") for entry in objects]
+        try:
+            answer = await self.executor.ask(build_xml_request("POST", "", "delete", answers.encode_deletion(objects)))
+        except DwError as error:
+            is_not_understood = is_unsupported(error) or error.fields.get("s3_code") == "MalformedXML"
+            if not (is_not_understood and any(entry.etag for entry in objects)):
+                raise
+            self._deletes_by_etag = False
+            return await self.delete(objects)
         undeleted = await run_in_steps(answers.read_deletion(answer.document))
         if not {entry.key for entry in undeleted} <= {entry.key for entry in objects}:
             raise answers.malformed_response_error("an error refers to an object that was not in the delete request")
         return undeleted
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        request = Request(method="POST", key=key, query=(("uploads", ""),), headers=build_metadata_headers(headers))
-        answer = await self.executor.ask(request)
+        metadata = await self._build_headers(key, headers)
+        answer = await self.executor.ask(Request(method="POST", key=key, query=(("uploads", ""),), headers=metadata))
         document = answers.read_text(answer.document, "InitiateMultipartUploadResult", "UploadId")
         return await run_in_steps(document)
 
@@ -256,15 +288,30 @@ class HttpBucket:
             raise answers.malformed_response_error("a completed upload has no ETag, and its object does not exist")
         return current.etag
 
-    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
-        current = await self.find(key)
-        if current is None or current.etag != etag or current.headers.tags:
-            return
+    async def mark_time(self, prefix: str) -> int:
+        query = (("list-type", "2"), ("prefix", prefix), ("max-keys", "1"))
+        answer = await self.executor.ask(Request(method="GET", query=query))
+        seconds = parse_http_date(answer.headers.get("date", "")) or self._clock.unix_ms() // 1_000
+        await asyncio.sleep(DATE_SECONDS)
+        return seconds * 1_000 + 999
+
+    async def refuses_tags(self, folder: str) -> bool:
+        """Returns whether the server is known to have no tags. Unlike `keeps_tags`, it writes nothing."""
+        if self._store is not None and (features := self._store.load()) is not None:
+            return Feature.TAGS not in features
         try:
-            _ = await self.executor.send_command(build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)))
+            _ = await self.executor.ask(Request(method="GET", key=folder + PROBE_NAME, query=(("tagging", ""),)))
         except DwError as error:
-            if error.code != "remote.not_offered":
-                raise
+            return is_unsupported(error)
+        return False
+
+    async def keeps_tags(self, key: str) -> bool:
+        return Feature.TAGS in await self.probe_features(key)
+
+    async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        removal = Request(method="DELETE", key=key, query=(("tagging", ""),))
+        request = build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)) if tags else removal
+        _ = await self.executor.send_command(request)
 
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
@@ -317,7 +364,7 @@ class HttpBucket:
         if not (precondition.if_match or precondition.if_none_match):
             yield {}
             return
-        features = await self._probe_features(key)
+        features = await self.probe_features(key)
         check_first |= self._probe_refused
         feature = choose_condition_feature(precondition, features)
         # Ceph 16 (no quoted If-Match) ignores If-None-Match once versioning is enabled, even after the probe.
@@ -336,7 +383,7 @@ class HttpBucket:
                 raise
             raise Unavailable("remote.condition_refused", f"the server rejects {feature}", hint="try again") from error
 
-    async def _probe_features(self, key: str) -> Features:
+    async def probe_features(self, key: str) -> Features:
         """Detects the server's features by writing a test object in the folder of `key`.
 
         A policy may allow `key` but deny the test object. Each feature is then assumed to work until it is rejected.
@@ -349,6 +396,12 @@ class HttpBucket:
                     raise
                 self._probe_refused = True
         return ASSUMED - self._refused
+
+    async def _build_headers(self, key: str, headers: ObjectHeaders) -> dict[str, str]:
+        if headers.tags and not await self.keeps_tags(key):
+            headers = replace(headers, tags={})
+        named_class = {"x-amz-storage-class": self._storage_class} if self._storage_class else {}
+        return build_metadata_headers(headers) | named_class
 
     async def _is_absent(self, key: str) -> bool:
         """Confirms with a GET that the key is absent. A 404 to HEAD may mean a missing bucket, or come from a proxy."""

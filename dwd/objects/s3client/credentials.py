@@ -6,7 +6,7 @@ import asyncio
 import errno
 import os
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from dwd.base.aws_profile import CONFIG_FILE, CREDENTIALS_FILE, AwsKeys, keys_in_environment, keys_in_profile
 from dwd.base.clock import Clock
@@ -14,7 +14,10 @@ from dwd.base.errors import InvalidArgument, Unauthenticated
 from dwd.base.user_files import read_text
 from dwd.objects.s3client.core.requests import Keys
 
-LOOK_SECONDS = 300.0
+if TYPE_CHECKING:
+    from dwd.objects.s3client.roles import RoleKeys
+
+LOOK_SECONDS = 60.0
 
 
 class Credentials(Protocol):
@@ -44,32 +47,44 @@ class FixedCredentials:
 
 
 class HostCredentials:
-    """Provides this machine's AWS credentials, from the environment or from a profile in the AWS files.
+    """Provides this machine's AWS credentials: from the environment, a profile in the AWS files, or its role.
 
-    Key rotation rewrites those files, so the credentials are reloaded after LOOK_SECONDS and when a server refuses
-    them.
+    Rotation rewrites those files, and temporary keys expire. So the credentials are looked up again after LOOK_SECONDS,
+    and when a server refuses them.
     """
 
-    def __init__(self, clock: Clock, profile: str = "") -> None:
-        """An empty `profile` selects the environment variables."""
-        self._clock = clock
-        self._profile = profile
+    def __init__(self, clock: Clock, profile: str = "", *, uses_role: bool = False) -> None:
+        """An empty `profile` selects the environment variables, or with `uses_role` the role of the pod or instance."""
+        self._clock, self._profile, self._uses_role = clock, profile, uses_role
         self._cached: Keys | None = None
         self._looked_at = 0.0
+        self._role: RoleKeys | None = None
+        self._looking = asyncio.Lock()
 
     async def keys(self) -> Keys:
-        now = self._clock.monotonic()
-        if self._cached is None or now - self._looked_at > LOOK_SECONDS:
-            self._cached, self._looked_at = await asyncio.to_thread(self._load_host_keys), now
-        return self._cached
+        async with self._looking:
+            now = self._clock.monotonic()
+            if self._cached is None or now - self._looked_at > LOOK_SECONDS:
+                self._cached, self._looked_at = await asyncio.to_thread(self._load_host_keys), now
+            return self._cached
 
     async def renew(self, refused: Keys) -> bool:
-        self._cached = None
+        if self._cached == refused:
+            self._cached = self._role = None
         return await self.keys() != refused
 
     def _load_host_keys(self) -> Keys:
-        keys = read_host_credentials(self._profile)
-        return Keys(access_key=keys.access_key, secret_key=keys.secret_key, session_token=keys.session_token)
+        if not self._uses_role:
+            try:
+                keys = read_host_credentials(self._profile)
+                return Keys(access_key=keys.access_key, secret_key=keys.secret_key, session_token=keys.session_token)
+            except InvalidArgument as error:
+                if "indirect" not in error.fields:
+                    raise
+        from dwd.objects.s3client.roles import RoleKeys  # noqa: PLC0415 - botocore is large, and rarely needed
+
+        role = self._role = self._role or RoleKeys(self._profile)
+        return role.fetch()
 
 
 def read_host_credentials(profile: str) -> AwsKeys:

@@ -22,7 +22,7 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.answers import malformed_response_error
 from dwd.objects.s3client.core.refusals import DOCUMENT_BYTES_MAX, Refusal, find_embedded_error, parse_error_response
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
-from dwd.objects.s3client.core.retry_policy import TRIES_MAX, choose_retry_seconds, should_retry
+from dwd.objects.s3client.core.retry_policy import choose_retry_seconds, should_retry
 from dwd.objects.s3client.credentials import Credentials
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES
 from dwd.objects.s3client.server import SILENCE_SECONDS_MAX, Server, lowercase_headers, translate_connection_error
@@ -93,8 +93,8 @@ class RequestExecutor:
         """Returns a response with an unread body. The caller must close it."""
         return await self.insist(lambda: self._send_signed(request))
 
-    async def send(self, request: Request, body: AsyncIterator[Buffer]) -> Answer:
-        """Works like `send_command`, but sends a streaming body and does not retry."""
+    async def send(self, request: Request, body: AsyncIterator[Buffer] | None = None) -> Answer:
+        """Works like `send_command`, but does not retry, and so can send a streaming body."""
         return _require_empty_body(await self._read(await self._send_signed(request, body)))
 
     async def pause(self, failures: int) -> None:
@@ -102,14 +102,14 @@ class RequestExecutor:
         await asyncio.sleep(choose_retry_seconds(failures, self._server.rng))
 
     async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
-        """Repeats a call with back-off while its error is retryable, for at most TRIES_MAX attempts."""
+        """Repeats a call with back-off for as long as `should_retry` allows."""
         failures = 0
         while True:
             try:
                 return await act()
             except DwError as error:
                 failures += 1
-                if failures == TRIES_MAX or not should_retry(error):
+                if not should_retry(error, failures):
                     raise
             await self.pause(failures)
 

@@ -52,15 +52,6 @@ class KnowsMd5(Protocol):
     async def md5(self) -> bytes: ...
 
 
-@runtime_checkable
-class MayDropTags(Protocol):
-    """A bucket whose server may ignore the tags of a multipart upload, as Ceph 16 does."""
-
-    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
-        """Sets the tags if the object still has this ETag and no tags, and the server supports tagging."""
-        ...
-
-
 class RemoteReader(Body, Protocol):
     """An opened object, which can serve as the body of a put.
 
@@ -122,6 +113,22 @@ class RemoteBucket(Protocol):
         A caller that can recreate the body may retry after Busy, Unavailable and OutcomeUnknown. Raises Conflict
         remote.changed, and whatever the body raises.
         """
+        ...
+
+    async def mark_time(self, prefix: str) -> int:
+        """Returns a time of the server's clock in Unix milliseconds that divides earlier writes from later ones.
+
+        An object that was written before the call is not newer, and one that is written after the call is. The
+        credentials must be allowed to list `prefix`.
+        """
+        ...
+
+    async def keeps_tags(self, key: str) -> bool:
+        """Returns whether the server stores tags. If not, uploads leave them out. It may test that next to `key`."""
+        ...
+
+    async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        """Replaces the object's tags. Raises NotFound."""
         ...
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:

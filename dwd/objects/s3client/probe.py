@@ -14,12 +14,13 @@ from enum import Enum, auto
 from typing import Protocol
 
 from dwd.base.errors import DwError
-from dwd.objects.s3client.core.answers import quote_etag
+from dwd.objects.s3client.core.answers import quote_etag, read_tags
 from dwd.objects.s3client.core.features import PROBE_NAME, Feature, Features
 from dwd.objects.s3client.core.object_facts import parse_remote_object
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
-from dwd.objects.s3client.executor import RequestExecutor
+from dwd.objects.s3client.executor import Answer, RequestExecutor
+from dwd.runtime.turns import run_in_steps
 
 _CONTENT = b"dwd tests what this server supports. This object can be deleted.\n"
 _OTHER_ETAG = "0" * 32
@@ -76,13 +77,13 @@ class _Probe:
             await self._write(_build_put(key, {}))
         try:
             features = await self._probe_conditions()
-            for feature, target, resource in ((Feature.TAGS, key, "tagging"), (Feature.OBJECT_LOCK, "", "object-lock")):
-                with suppress(DwError):  # these features are informational, so a failure must not block the write
-                    if (
-                        await self._try_request(Request(method="GET", key=target, query=((resource, ""),)))
-                        is _Outcome.DONE
-                    ):
-                        features.add(feature)
+            if await self._keeps_tags():
+                features.add(Feature.TAGS)
+            if await self._executor.insist(self._checks_md5):
+                features.add(Feature.CONTENT_MD5)
+            with suppress(DwError):  # this feature is informational, so a failure must not block the write
+                if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
+                    features.add(Feature.OBJECT_LOCK)
             return frozenset(features)
         finally:
             task = asyncio.current_task()
@@ -105,6 +106,29 @@ class _Probe:
                     return features | {feature}
         return features
 
+    async def _keeps_tags(self) -> bool:
+        """Writes a tag and reads it back. Backblaze B2 and Cloudflare R2 refuse tags, and Garage drops them."""
+        try:
+            if await self._try_request(_build_put(self._key, {"x-amz-tagging": "dwd=probe"})) is _Outcome.UNSUPPORTED:
+                return False
+            answer = await self._executor.ask(Request(method="GET", key=self._key, query=(("tagging", ""),)))
+            tags = await run_in_steps(read_tags(answer.document))
+        except DwError as error:
+            if error.retryable:
+                raise
+            return False
+        return "dwd" in tags
+
+    async def _checks_md5(self) -> bool:
+        try:
+            answer = await self._executor.send(_build_put(self._key, {"content-md5": content_md5(b"other")}))
+        except DwError as error:
+            if error.retryable:
+                raise
+            return error.fields.get("s3_code") in {"BadDigest", "InvalidDigest"}
+        self._note_version(answer)
+        return False
+
     async def _read_etag(self) -> str:
         return parse_remote_object(
             self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
@@ -125,7 +149,10 @@ class _Probe:
         return _Outcome.DONE
 
     async def _write(self, request: Request) -> None:
-        if version := (await self._executor.send_command(request)).headers.get("x-amz-version-id"):
+        self._note_version(await self._executor.send_command(request))
+
+    def _note_version(self, answer: Answer) -> None:
+        if version := answer.headers.get("x-amz-version-id"):
             self._versions.append(version)
 
     async def _delete(self) -> None:
@@ -141,6 +168,6 @@ class _Probe:
             await self._executor.send_command(Request(method="DELETE", key=self._key))
 
 
-def _build_put(key: str, conditions: Mapping[str, str]) -> Request:
-    headers = {"content-md5": content_md5(_CONTENT), "content-type": "text/plain", **conditions}
+def _build_put(key: str, more: Mapping[str, str]) -> Request:
+    headers = {"content-md5": content_md5(_CONTENT), "content-type": "text/plain", **more}
     return Request(method="PUT", key=key, headers=headers, document=_CONTENT)

@@ -10,7 +10,7 @@ import aiohttp
 
 from dwd.base.errors import Corrupt, DwError
 from dwd.objects.core.ranges import ByteRange
-from dwd.objects.s3client.core.retry_policy import TRIES_MAX, should_retry
+from dwd.objects.s3client.core.retry_policy import should_retry
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.request_timer import PROGRESS_BYTES
 from dwd.objects.s3client.server import translate_connection_error
@@ -100,7 +100,7 @@ class HttpReader:
         Raises `error` if it is not retryable or the attempts are used up.
         """
         failures += 1
-        if failures == TRIES_MAX or not should_retry(error):
+        if not should_retry(error, failures):
             raise error
         self._response.close()
         await self._pause(failures)

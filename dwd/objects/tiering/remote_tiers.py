@@ -36,6 +36,8 @@ from dwd.objects.core.records import RecordSeal
 from dwd.objects.deleted_keys import DeletedKeys
 from dwd.objects.s3client import old_versions
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.features import Feature
+from dwd.objects.s3client.core.retry_policy import should_retry
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import read_first_page
@@ -207,7 +209,9 @@ class RemoteTiers:
         return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
 
     async def _open_bucket(self, depot: RemoteTier) -> RemoteBucket:
-        return await self._remotes.bucket(depot.remote, depot.bucket)
+        bucket = await self._remotes.bucket(depot.remote, depot.bucket)
+        remote_class = self._meta.view.topology().setting(name_class_setting(depot.scheme))
+        return bucket.with_storage_class(remote_class) if remote_class else bucket
 
     async def _open_if_versions_deletable(self, tier: RemoteTier) -> HttpBucket | None:
         """Returns the tier's bucket if it keeps old versions, and this cluster may delete them."""
@@ -231,9 +235,11 @@ class RemoteTiers:
             raise _report_lost(tier, stored, error.message) from error
 
     async def _put(self, bucket: RemoteBucket, key: str, data: Buffer) -> None:
-        """Uploads the data and verifies it, by ETag or by reading it back. Raises Corrupt on a mismatch."""
+        """Uploads the data. It is read back only if nothing else verifies it. Raises Corrupt on a mismatch."""
         etag = await _put_with_retries(bucket, key, data)
         if etag == (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).hexdigest():
+            return
+        if isinstance(bucket, HttpBucket) and Feature.CONTENT_MD5 in await bucket.probe_features(key):
             return
         if await _read_range(bucket, key, ByteRange(start=0, end=len(data))) != data:
             raise Corrupt(
@@ -278,12 +284,17 @@ class RemoteTiers:
             raise Unavailable(AWAY, f"remote {tier.remote} is unavailable: {reason}") from error
 
 
+def name_class_setting(scheme: str) -> str:
+    """Returns the cluster setting that holds the remote's storage class for a tier's blocks."""
+    return f"remote.class.{scheme}/"
+
+
 async def _put_with_retries(bucket: RemoteBucket, key: str, data: Buffer) -> str:
     for failures in range(1, PUT_TRIES):
         try:
             return await bucket.put(key, GivenBody(data))
         except DwError as error:
-            if not (isinstance(bucket, HttpBucket) and error.retryable and "http_status" in error.fields):
+            if not (isinstance(bucket, HttpBucket) and should_retry(error, failures) and "http_status" in error.fields):
                 raise
             await bucket.executor.pause(failures)
     return await bucket.put(key, GivenBody(data))

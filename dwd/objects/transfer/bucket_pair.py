@@ -19,6 +19,7 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
 from dwd.objects.s3client.versions import HttpVersions
+from dwd.objects.transfer.change_feed import ChangeFeed, ShardFeeds
 from dwd.objects.transfer.own_bucket import TRANSFER, OwnBucket
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.remotes import Remotes
@@ -76,7 +77,7 @@ class BucketOpener:
     """Opens the local and remote buckets of transfers."""
 
     def __init__(self, *, objects: Objects, remotes: Remotes, clock: Clock, context: Context | None = None) -> None:
-        """Creates the opener. `context` may be omitted unless `open_versions` is used."""
+        """Creates the opener. `context` may be omitted unless `open_versions` or `open_feed` is used."""
         self._context = context
         self._objects = objects
         self._remotes = remotes
@@ -103,6 +104,15 @@ class BucketOpener:
             raise InvariantViolation("versions cannot be imported without the context of objects")
         remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))
         return remote, OwnVersions(self._context, self._objects, between.here)
+
+    async def require_lasting_keys(self, between: BucketPair) -> None:
+        await self._remotes.require_lasting_keys(between.remote)
+
+    def open_feed(self, between: BucketPair) -> ChangeFeed:
+        """Opens the changes of the local bucket."""
+        if self._context is None:
+            raise InvariantViolation("changes cannot be read without the context of objects")
+        return ShardFeeds(self._context.meta, self.clock, between.here, between.prefix)
 
     def rate(self, bytes_per_second: int) -> TokenBucket | None:
         """Creates a rate limiter, or returns None if `bytes_per_second` is 0."""
@@ -143,6 +153,15 @@ class PrefixView:
         self, key: str, body: Body, *, headers: ObjectHeaders = NO_HEADERS, precondition: Precondition = NO_CONDITION
     ) -> str:
         return await self._whole.put(self._root + key, body, headers=headers, precondition=precondition)
+
+    async def mark_time(self, prefix: str) -> int:
+        return await self._whole.mark_time(self._root + prefix)
+
+    async def keeps_tags(self, key: str) -> bool:
+        return await self._whole.keeps_tags(self._root + key)
+
+    async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        await self._whole.set_tags(self._root + key, tags)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         undeleted = await self._whole.delete([replace(entry, key=self._root + entry.key) for entry in objects])

@@ -2,6 +2,7 @@
 
 The method of verification depends on the source object:
 
+* If it is in this cluster, the block store verifies each read, and the target checks each upload's MD5.
 * If it has a checksum, or its ETag is an MD5, the data is verified against that digest while it streams.
 * If it consists of parts of one size, it is copied in the same parts. The upload is completed only if the copy has the
   same ETag.
@@ -17,7 +18,7 @@ Invariants:
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
@@ -26,7 +27,7 @@ from dwd.base.units import GIB
 from dwd.objects.core.checksums import composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
-from dwd.objects.s3client.ports import MayDropTags, RemoteBucket, RemoteObject, RemoteReader
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
@@ -75,10 +76,11 @@ class Copier:
     """Copies objects between two buckets. The callback `passing` receives each chunk's size, and may throttle.
 
     If `version` is given, the copier imports that one object version, and both buckets must be views that address it.
-    The version's metadata and Object Lock settings are then preserved. If the version is encrypted, the copier sets the
-    `kms` field of its headers, which tells the target to encrypt the copy.
+    The version's metadata and Object Lock settings are then preserved. If an object is encrypted, the copier sets the
+    `kms` field of its headers, which tells this cluster to encrypt the copy.
 
-    With `marks`, each copy gets the mark by which a mirror recognizes its own writes.
+    With `marks`, each copy gets the mark by which a mirror recognizes its own writes. Without `needs_tags`, copies get
+    no tags.
     """
 
     def __init__(
@@ -90,7 +92,9 @@ class Copier:
         uploads: dict[str, OpenUpload],
         version: str = "",
         marks: bool = False,
+        needs_tags: bool = True,
     ) -> None:
+        self._needs_tags = needs_tags
         self._version = version
         self._marks = marks
         self._source = source
@@ -133,10 +137,22 @@ class Copier:
         return upload_name(key, self._version)
 
     def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+        headers = info.headers
         if not self._version:
             headers = build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
-            return add_mark(headers, listed) if self._marks else headers
-        return replace(info.headers, kms=KmsOptions() if info.is_encrypted else None)
+        if self._marks:
+            headers = add_mark(headers, listed)
+        tags = headers.tags if self._needs_tags else {}
+        return replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
+
+    async def copy_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        """Sets the tags of an existing copy."""
+        await self._require_tags_kept(key)
+        await self._target.set_tags(key, tags)
+
+    async def _require_tags_kept(self, key: str) -> None:
+        if not await self._target.keeps_tags(key):
+            raise Conflict("transfer.no_tags", "it was copied, but the target keeps no tags; mirror with --no-tags")
 
     async def _copy_whole(self, wanted: RemoteObject, precondition: Precondition) -> bool:
         """Copies with a single PUT. Returns False without copying if the source gives no digest to verify against."""
@@ -146,6 +162,8 @@ class Copier:
             headers = self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
             body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
+        if headers.tags:
+            await self._require_tags_kept(wanted.key)
         return True
 
     @asynccontextmanager
@@ -179,27 +197,38 @@ class Copier:
         upload, parts = await self._resume_or_begin_upload(wanted, part_bytes)
         spans = split_into_parts(wanted.size, part_bytes)
 
+        verified: set[bool] = set()
+
         async def copy_part(number: int) -> None:
             span = spans[number - 1]
             async with self._open_source(wanted, span) as reader:
-                body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, span, counted=False))
-                parts[number] = await self._target.put_part(wanted.key, upload, number, body)
+                verified.add(reader.verifies)
+                if number not in parts:
+                    body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, span, counted=False))
+                    parts[number] = await self._target.put_part(wanted.key, upload, number, body)
 
         numbers = range(1, len(spans) + 1)
-        await self._create_request_window().run((number for number in numbers if number not in parts), copy_part)
+        await self._create_request_window().run([number for number in numbers if number not in parts] or [1], copy_part)
         uploaded = [parts[number] for number in numbers]
-        if not keeps_etag:
-            await self._verify_parts(wanted, spans, uploaded)
-        elif composite_etag([part.etag for part in uploaded]) != wanted.etag:
-            await self._abort(wanted.key, upload)
-            return False
+        if not all(verified):  # the source is another server, so the target is this cluster, whose ETags are MD5s
+            if not keeps_etag:
+                await self._verify_parts(wanted, spans, uploaded)
+            elif composite_etag([part.etag for part in uploaded]) != wanted.etag:
+                await self._abort(wanted.key, upload)
+                return False
         etag = await self._target.complete_upload(wanted.key, upload, uploaded, precondition=precondition)
         del self._uploads[self._get_upload_name(wanted.key)]
-        if isinstance(self._target, MayDropTags):
-            info = await self._source.find(wanted.key)
-            if info is not None and info.headers.tags:
-                await self._target.ensure_tags(wanted.key, info.headers.tags, etag=etag)
+        if self._needs_tags and not self._version:
+            await self._ensure_tags(wanted.key, etag)
         return True
+
+    async def _ensure_tags(self, key: str, etag: str) -> None:
+        """Sets the tags of a completed upload if the server has ignored them, as Ceph 16 does."""
+        original = await self._source.find(key)
+        if original is not None and original.headers.tags:
+            copy = await self._target.find(key)
+            if copy is not None and copy.etag == etag and not copy.headers.tags:
+                await self.copy_tags(key, original.headers.tags)
 
     async def _resume_or_begin_upload(
         self, wanted: RemoteObject, part_bytes: int
@@ -233,8 +262,6 @@ class Copier:
 
         async def verify_part(pair: tuple[ByteRange, CompletedPart]) -> None:
             span, part = pair
-            if not is_md5_etag(part.etag):
-                return  # nothing to compare with: the target encrypts with a key of its own
             if (await self._compute_md5(wanted, span, counted=True)).hex() != part.etag:
                 raise Corrupt("transfer.read_twice", f"two reads of {wanted.key!r} returned different data")
 

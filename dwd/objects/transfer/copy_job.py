@@ -83,7 +83,7 @@ class CopyKind:
     async def verify(self, job: RunningJob) -> None:
         """Repeats the copy until source and target match. Raises Conflict if some object could not be copied."""
         spec = parse_copy_spec(job.arguments)
-        await sweep_until_equal(job, await self._create_sweep(job, spec), str(spec.target))
+        await sweep_until_equal(job, await self._create_sweep(job, spec, verifies=True), str(spec.target))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Aborts incomplete uploads, and keeps the objects that were copied."""
@@ -109,7 +109,7 @@ class CopyKind:
             whole = await self._guard.protect_import(pair, whole)
         return PrefixView(whole, location.prefix) if location.prefix else whole
 
-    async def _create_sweep(self, job: RunningJob, spec: CopySpec) -> Sweep:
+    async def _create_sweep(self, job: RunningJob, spec: CopySpec, *, verifies: bool = False) -> Sweep:
         return Sweep(
             job,
             await self._places.own(spec.source.bucket, spec.source.prefix),
@@ -118,6 +118,7 @@ class CopyKind:
             replaces_newer=True,
             rate=self._places.rate(spec.rate),
             at_once=OBJECTS_AT_ONCE,
+            verifies=verifies,
         )
 
 

@@ -7,7 +7,7 @@ cluster stores nothing for it. A comparison reads the source first, and then the
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
@@ -17,7 +17,15 @@ from dwd.base.ids import JobId
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
-from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer, read_source_etag
+from dwd.objects.transfer.core.comparison import (
+    Scrutiny,
+    SyncAction,
+    compare_head,
+    compare_listed,
+    has_same_headers,
+    is_newer,
+    read_source_etag,
+)
 from dwd.objects.transfer.core.differences import Difference, DifferenceKind
 from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
@@ -25,6 +33,8 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 PAGE_DIFFERENCES_MAX = 2_000
 """The limit on one reply. A page of keys can have many more versions."""
+Pair = tuple[RemoteObject | None, RemoteObject | None]
+"""The objects with one key in the source and in the target."""
 
 
 @frozen
@@ -71,8 +81,27 @@ def _parse_token(token: str) -> tuple[Position, int]:
     raise InvalidArgument("transfer.arguments", "the page token is invalid", hint="pass `next_after` as it was")
 
 
+@frozen
+class Mismatch:
+    """A key whose objects differ, with what is needed to copy or delete it."""
+
+    key: str
+    kind: DifferenceKind
+    source: RemoteObject | None
+    target: RemoteObject | None
+    reason: str = ""
+    tags: Mapping[str, str] | None = None
+    """The source's tags, if nothing else differs."""
+    is_unsure: bool = False
+    """Whether a lookup failed, so that the objects may be equal."""
+
+
 class ObjectComparison:
-    """Compares the current objects of two buckets. With a mirror's `history`, it also recognizes foreign writes."""
+    """Compares the current objects of two buckets. With a mirror's `history`, it also recognizes foreign writes.
+
+    With `adopts`, a foreign write that equals its source counts as different, so that the mirror copies it with a mark.
+    Otherwise the source's next change would be held back.
+    """
 
     def __init__(
         self,
@@ -83,94 +112,115 @@ class ObjectComparison:
         replaces_newer: bool = True,
         deletes: bool = False,
         history: TargetHistory | None = None,
+        scrutinize: Callable[[RemoteObject, RemoteObject], Scrutiny] = lambda *_: Scrutiny.METADATA,
+        compares_tags: bool = True,
+        adopts: bool = False,
     ) -> None:
         self._source, self._target, self._prefix = source, target, prefix
         self._replaces_newer, self._deletes, self._history = replaces_newer, deletes, history
-        self.newest_ms = 0
-        """The time of the newest target object that was compared so far, by the target's clock."""
+        self._scrutinize, self._compares_tags, self._adopts = scrutinize, compares_tags, adopts
+        self.reads_target = deletes
+        """Whether `compare_page` also lists the keys that only the target has."""
 
     async def compare_page(self, position: Position) -> tuple[list[Difference], Position | None]:
         listed, other = (self._target, self._source) if position.in_target else (self._source, self._target)
         if not (page := await read_first_page(listed, prefix=self._prefix, after=position.after)):
-            reads_target = not position.in_target and (self._deletes or self._history is not None)
-            return [], Position(in_target=True) if reads_target else None
+            return [], Position(in_target=True) if self.reads_target and not position.in_target else None
         LoopGuard(position.after).advance(page[-1].key)
         matched = await find_counterparts(other, page, prefix=self._prefix, after=position.after, omits_failed=True)
-        pairs: list[tuple[RemoteObject | None, RemoteObject | None]]
+        pairs: list[Pair]
         if position.in_target:
             pairs = [(None, entry) for entry in page if entry.key not in matched]
         else:
             pairs = [(entry, matched.get(entry.key)) for entry in page]
-        return await self.compare_pairs(pairs), replace(position, after=page[-1].key)
+        differences = [
+            Difference(key=mismatch.key, kind=mismatch.kind, reason=mismatch.reason)
+            for mismatch in await self.find_mismatches(pairs)
+        ]
+        return differences, replace(position, after=page[-1].key)
 
-    async def compare_pairs(self, pairs: Sequence[tuple[RemoteObject | None, RemoteObject | None]]) -> list[Difference]:
-        """Compares the listing entries of source and target for some keys. Returns the differences in key order."""
-        differences: list[Difference] = []
-
-        async def compare(pair: tuple[RemoteObject | None, RemoteObject | None]) -> None:
-            source, target = pair
+    async def find_mismatches(self, pairs: Sequence[Pair], *, are_listed: bool = True) -> list[Mismatch]:
+        """Compares listing entries, or else HEAD responses. Returns the differences in the order of the pairs."""
+        judged: dict[int, Mismatch | None] = {}
+        unclear: list[tuple[int, Mismatch, RemoteObject]] = []
+        for number, (source, target) in enumerate(pairs):
             if target is not None:
-                self.newest_ms = max(self.newest_ms, target.modified_unix_ms)
-                kind, reason = await self._judge_or_explain(source, target)
-                if kind is not None:
-                    time_ms = target.modified_unix_ms
-                    differences.append(Difference(key=target.key, kind=kind, reason=reason, target_ms=time_ms))
+                if (suspected := self._suspect(source, target)) is not None:
+                    unclear.append((number, suspected, target))
             elif source is not None:
                 was_copied = self._history is not None and self._history.was_copied(source)
                 kind = DifferenceKind.DELETED_THERE if was_copied else DifferenceKind.MISSING
-                differences.append(Difference(key=source.key, kind=kind))
+                judged[number] = Mismatch(key=source.key, kind=kind, source=source, target=None)
 
-        await for_each_concurrent(pairs, compare, at_once=ASKED_AT_ONCE)
-        return sorted(differences, key=lambda difference: difference.key)
+        async def judge(item: tuple[int, Mismatch, RemoteObject]) -> None:
+            number, suspected, target = item
+            try:
+                judged[number] = await self._judge(suspected, target, is_listed=are_listed)
+            except DwError as error:
+                judged[number] = await self._explain(suspected, target, error)
 
-    async def _judge_or_explain(
-        self, source: RemoteObject | None, target: RemoteObject
-    ) -> tuple[DifferenceKind | None, str]:
-        """Judges a target object. One whose metadata cannot be read counts as foreign if it could be."""
-        try:
-            return await self._judge(source, target), ""
-        except DwError as error:
-            if is_outage(error):
-                raise
-            _ = await read_first_page(self._target, prefix=target.key, after="")  # raises if the whole server fails
-            reason = f"cannot look it up: {error.message}"
-        history = self._history if self._history and self._history.needs_lookup(target) else None
-        return (history and history.judge_write(source, target)) or self._judge_own(source), reason
+        await for_each_concurrent(unclear, judge, at_once=ASKED_AT_ONCE)
+        found = (judged[number] for number in sorted(judged))
+        return [one for one in found if one and (self._deletes or one.kind is not DifferenceKind.EXTRA)]
 
-    async def _judge(self, source: RemoteObject | None, listed: RemoteObject) -> DifferenceKind | None:
-        action = SyncAction.DIFFERS if source is None else compare_listed(source, listed)
+    def _suspect(self, source: RemoteObject | None, target: RemoteObject) -> Mismatch | None:
+        """Returns None if the listings prove enough."""
+        if source is not None and (action := compare_listed(source, target)) is not SyncAction.DIFFERS:
+            scrutiny = self._scrutinize(source, target)
+            if scrutiny is Scrutiny.SIZE or (scrutiny is Scrutiny.CONTENT and action is SyncAction.SAME):
+                return None
+        kind = DifferenceKind.EXTRA if source is None else DifferenceKind.DIFFERS
+        return Mismatch(key=target.key, kind=kind, source=source, target=target)
+
+    async def _explain(self, suspected: Mismatch, target: RemoteObject, error: DwError) -> Mismatch:
+        """Judges a key whose lookup failed. Its target object may be a foreign write, so nothing must replace it."""
+        if is_outage(error):
+            raise error
+        for bucket in (self._source, self._target):
+            _ = await read_first_page(bucket, prefix=target.key, after="")  # raises if the whole server fails
+        return replace(suspected, reason=f"cannot look it up: {error.message}", is_unsure=True)
+
+    async def _judge(self, suspected: Mismatch, listed: RemoteObject, *, is_listed: bool) -> Mismatch | None:
+        source = suspected.source
         history = self._history if self._history and self._history.needs_lookup(listed) else None
-        if action is SyncAction.SAME:
-            return None
-        if action is SyncAction.DIFFERS and history is None and self._replaces_newer:
-            return self._judge_own(source)
-        return await self._judge_by_head(source, listed, history)
-
-    async def _judge_by_head(
-        self, source: RemoteObject | None, listed: RemoteObject, history: TargetHistory | None
-    ) -> DifferenceKind | None:
-        if (target := await self._target.find(listed.key)) is None:
-            return None if source is None else DifferenceKind.MISSING
-        if source is not None and compare_head(source, target) is SyncAction.SAME:
-            return None
-        if source is not None and not self._replaces_newer and is_newer(target, source):
-            return DifferenceKind.NEWER
+        if history is None and self._replaces_newer and (source is None or source.size != listed.size):
+            return suspected
+        if (target := await self._target.find(listed.key) if is_listed else listed) is None:
+            return None if source is None else replace(suspected, kind=DifferenceKind.MISSING, target=None)
         if target.etag == listed.etag:  # only listings have milliseconds
             target = replace(target, modified_unix_ms=listed.modified_unix_ms)
-        if history is None or (kind := history.judge_write(source, target)) is None:
-            return self._judge_own(source)
-        return kind if source is None else await self._allow_for_import(kind, target)
+        mismatch, foreign = replace(suspected, target=target), history and history.judge_write(source, target)
+        if source is None:
+            return replace(mismatch, kind=foreign or mismatch.kind)
+        if compare_head(source, target) is SyncAction.SAME:
+            if (described := await self._compare_metadata(mismatch, source, target, is_listed=is_listed)) is None:
+                is_adopted = foreign and self._adopts and self._scrutinize(source, target) is Scrutiny.METADATA
+                return mismatch if is_adopted else None
+            mismatch = described
+        if not self._replaces_newer and is_newer(target, source):
+            return replace(mismatch, kind=DifferenceKind.NEWER)
+        return replace(mismatch, kind=await self._allow_for_import(foreign, mismatch, target)) if foreign else mismatch
 
-    async def _allow_for_import(self, kind: DifferenceKind, target: RemoteObject) -> DifferenceKind | None:
+    async def _compare_metadata(
+        self, mismatch: Mismatch, source: RemoteObject, copy: RemoteObject, *, is_listed: bool
+    ) -> Mismatch | None:
+        """Compares two objects with equal contents. Returns None if they agree as far as their scrutiny goes."""
+        if self._scrutinize(source, copy) is not Scrutiny.METADATA:
+            return None
+        original = await self._source.find(source.key) if is_listed else source
+        if original is None or (original.size and original.etag != source.etag):
+            return replace(mismatch, reason="it has changed since it was listed")
+        if not has_same_headers(original.headers, copy.headers):
+            return replace(mismatch, reason="it has other headers")
+        if self._compares_tags and original.headers.tags != copy.headers.tags:
+            return replace(mismatch, reason="it has other tags", tags=original.headers.tags)
+        return None
+
+    async def _allow_for_import(self, kind: DifferenceKind, mismatch: Mismatch, target: RemoteObject) -> DifferenceKind:
         """Corrects the kind of a foreign write if the source's object was itself brought back from the target."""
         if (source := await self._source.find(target.key)) is None:
             return kind
-        if compare_head(target, source) is SyncAction.SAME:
+        if not mismatch.reason and compare_head(target, source) is SyncAction.SAME:
             return DifferenceKind.DIFFERS  # it was brought back, and only its ETag changed on the way
         is_brought_back = read_source_etag(source) == source.etag and read_mark(source) is not None
         return DifferenceKind.OVERWRITTEN_THERE if is_brought_back else kind
-
-    def _judge_own(self, source: RemoteObject | None) -> DifferenceKind | None:
-        if source is not None:
-            return DifferenceKind.DIFFERS
-        return DifferenceKind.EXTRA if self._deletes else None

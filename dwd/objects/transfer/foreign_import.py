@@ -1,4 +1,4 @@
-"""Imports what others wrote to the target of a paused mirror, and nothing else.
+"""Imports what others wrote to the target of an outward mirror, and nothing else.
 
 An ordinary import would also bring back the mirror's own copies of objects that have since been deleted here. It would
 also compare the clocks of two servers to find the newer object.
@@ -10,38 +10,32 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.frozen import frozen
-from dwd.base.ids import JobId
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.bucket_pair import BucketPair
-from dwd.objects.transfer.core.comparison import SyncAction, compare_head
+from dwd.objects.transfer.core.comparison import Scrutiny, SyncAction, compare_head
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
 from dwd.objects.transfer.core.progress import decode
-from dwd.objects.transfer.core.target_history import TargetHistory
-from dwd.objects.transfer.differences import ObjectComparison
+from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
+from dwd.objects.transfer.differences import Mismatch, ObjectComparison
 from dwd.objects.transfer.mirror_records import MirrorRecords
-from dwd.objects.transfer.sweep import Due, Sweep
+from dwd.objects.transfer.mirror_spec import MirrorSpec
+from dwd.objects.transfer.sweep import Sweep
 from dwd.runtime.pacing import TokenBucket
 
-
-@frozen
-class PausedMirror:
-    pair: BucketPair
-    history: TargetHistory
-    paused_ms: int
+RECENT_MS = 3_600_000
+"""How long before the mirror was last in sync an object may have been brought back, to count in the result."""
 
 
-async def require_paused_mirror(records: MirrorRecords | None, pair: BucketPair) -> PausedMirror:
-    """Returns the mirror between these buckets. Raises InvalidArgument unless it has paused for foreign writes."""
-    if records and (history := await records.find_history(pair)):
-        findings = await records.read_findings(JobId(history.job))
-        if findings.foreign:
-            return PausedMirror(pair=pair, history=history, paused_ms=findings.paused_ms)
+async def require_history(records: MirrorRecords | None, pair: BucketPair) -> TargetHistory:
+    """Returns the history of the outward mirror between these buckets. Raises InvalidArgument if there is none."""
+    spec = MirrorSpec(between=pair, outward=True, every_seconds=0, deletes=False)
+    if records and (history := await records.find_current_history(spec)):
+        return history
     raise InvalidArgument(
         "transfer.arguments",
-        f"no mirror from bucket {pair.here} to {pair.url} has paused for foreign writes",
-        hint="use the command that `dwctl bucket mirrors` shows, or omit `--foreign-writes`",
+        f"there is no mirror from bucket {pair.here} to {pair.url}",
+        hint="see `dwctl bucket mirrors`, or omit `--foreign-writes`",
     )
 
 
@@ -58,37 +52,52 @@ class ForeignWriteSweep(Sweep):
         self,
         job: RunningJob,
         sides: tuple[RemoteBucket, RemoteBucket],
-        mirror: PausedMirror,
+        history: TargetHistory,
         *,
+        prefix: str,
         replaces_newer: bool,
         rate: TokenBucket | None,
     ) -> None:
-        (remote, local), prefix = sides, mirror.pair.prefix
         super().__init__(job, *sides, decode(job.cursor), prefix=prefix, replaces_newer=replaces_newer, rate=rate)
-        self._comparison = ObjectComparison(local, remote, prefix=prefix, history=mirror.history)
-        self._paused_ms = mirror.paused_ms
-        self._planned: tuple[list[Due], list[RemoteObject]] = [], []
+        self._comparison = ObjectComparison(*reversed(sides), prefix=prefix, history=history, scrutinize=self._choose)
+        self._history = history
+        self._planned: list[Mismatch] = []
+
+    def _choose(self, local: RemoteObject, remote: RemoteObject) -> Scrutiny:
+        del local
+        return Scrutiny.METADATA if self._history.needs_lookup(remote) else Scrutiny.SIZE
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
-        local = await self._find_in_target(page)
-        differences = await self._comparison.compare_pairs([(local.get(entry.key), entry) for entry in page])
-        kinds = {difference.key: difference.kind for difference in differences if difference.kind in FOREIGN}
-        kept = set() if self._replaces_newer else {key for key in kinds if kinds[key] is DifferenceKind.CHANGED_BOTH}
-        wanted = kinds.keys() - kept
-        due = [Due(wanted=entry, there=local.get(entry.key)) for entry in page if entry.key in wanted]
-        self._planned = due, [entry for entry in page if entry.key in kept]
-        chosen = [entry for entry in page if entry.key in kinds or await self._is_imported(entry, local.get(entry.key))]
+        local, remote = await self._find_in_target(page), {entry.key: entry for entry in page}
+        found = await self._comparison.find_mismatches([(local.get(entry.key), entry) for entry in page])
+        self._planned = [
+            replace(
+                mismatch,
+                kind=DifferenceKind.NEWER if self._is_kept(mismatch) else mismatch.kind,
+                source=remote[mismatch.key],
+                target=mismatch.source,
+                tags=None,
+            )
+            for mismatch in found
+            if mismatch.is_unsure or mismatch.kind in FOREIGN - {DifferenceKind.DELETED_THERE}
+        ]
+        keys = {mismatch.key for mismatch in self._planned}
+        chosen = [entry for entry in page if entry.key in keys or await self._is_imported(entry, local.get(entry.key))]
         if chosen:
             await super()._sync_page(chosen)
         self.tally = replace(self.tally, after=page[-1].key)
         await self._report_page()
 
-    async def _plan_copies(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
+    def _is_kept(self, mismatch: Mismatch) -> bool:
+        return mismatch.kind is DifferenceKind.CHANGED_BOTH and not self._replaces_newer
+
+    async def _plan_copies(self, page: Sequence[RemoteObject]) -> list[Mismatch]:
         del page
         return self._planned
 
     async def _is_imported(self, entry: RemoteObject, local: RemoteObject | None) -> bool:
         """Returns whether an earlier sweep has brought this object back. It still counts in the job's result."""
-        if local is None or local.modified_unix_ms < self._paused_ms:
+        if local is None or local.modified_unix_ms < self._history.in_step_ms - RECENT_MS:
             return False
-        return compare_head(entry, await self._target.find(entry.key)) is SyncAction.SAME
+        copy = await self._target.find(entry.key)
+        return copy is not None and read_mark(copy) is not None and compare_head(entry, copy) is SyncAction.SAME

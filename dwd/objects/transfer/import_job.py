@@ -4,18 +4,18 @@ It has these steps, in which a sweep is one pass over all objects:
 
     count    measures the source, if it was too large to count while planning
     copy     copies every object that is missing or older in the local bucket
-    verify   repeats the sweep until both sides match
+    verify   repeats the sweep until both sides match, also in headers and tags
 
 Clients may write to the source meanwhile, and the next sweep copies their changes. An object that cannot be copied does
 not stop the others, but the job fails at the end. It names the first few, and `compare` lists all of them.
 
 The job's options include:
 
-* `versions` copies every version. Verification then also compares tags and locks.
+* `versions` copies every version with its lock. Without the argument, a source that has either is refused.
 * `delete` (with `versions`) deletes imported versions that the source no longer has.
 * `in_use` (with `versions`, but not `delete`) never replaces what clients have written to the local bucket.
 * `best_effort` lets the job succeed even if some objects could not be copied. It still lists them.
-* `foreign_writes` copies only what others wrote to the target of a mirror that has paused for that reason.
+* `foreign_writes` copies only what others wrote to the target of an outward mirror.
 
 With `delete` or `in_use`, the job succeeds only if its last sweep finds no change in the source.
 """
@@ -25,15 +25,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import JobId, job_name
 from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.s3client import old_versions
+from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.transfer.bill import describe_import_bill
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
-from dwd.objects.transfer.foreign_import import ForeignWriteSweep, require_paused_mirror
+from dwd.objects.transfer.foreign_import import ForeignWriteSweep, require_history
 from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep
@@ -90,7 +93,9 @@ class ImportKind:
             _ = await self._open_target(pair, versions=True)
             count = await count_versions(*await self._places.open_versions(pair), pair.prefix)
         else:
-            count = await count_first_pages(await self._places.there(pair), pair.prefix)
+            count = await count_first_pages(source := await self._places.there(pair), pair.prefix)
+            if VERSIONS not in arguments:
+                await _require_only_current(source, pair)
         replaced = "they differ" if replaces_newer else "they are older than the source"
         return JobPlan(
             steps=(COPY,) if count.whole else (COUNT, COPY),
@@ -98,10 +103,11 @@ class ImportKind:
                 f"copy {pair.url} to bucket {pair.here}, under the same keys",
                 f"existing objects in bucket {pair.here} are replaced only if {replaced}",
                 *(("every version keeps its ID, time, tags and lock",) if versions else ()),
+                *(("old versions and locks are left out",) if arguments.get(VERSIONS) == "no" else ()),
                 *(("imported versions that the source no longer has are deleted",) if deletes else ()),
                 *((f"at most {format_bytes(pair.rate)} per second",) if pair.rate else ()),
             ),
-            estimates=(str(count),),
+            estimates=(str(count), describe_import_bill(pair, count)),
             total=count.bytes if count.whole else 0,
             unit="bytes",
         )
@@ -109,7 +115,7 @@ class ImportKind:
     async def _plan_foreign_writes(self, pair: BucketPair, *, versions: bool, replaces_newer: bool) -> JobPlan:
         if versions:
             raise InvalidArgument("transfer.arguments", "`--foreign-writes` excludes `--versions`")
-        _ = await require_paused_mirror(self._mirrors, pair)
+        _ = await require_history(self._mirrors, pair)
         return JobPlan(
             steps=(COPY,),
             lines=(
@@ -150,8 +156,10 @@ class ImportKind:
             return VersionComparison(await self._places.open_versions(pair), options)
         source, target = await self._places.there(pair), await self._places.here(pair)
         if read_flag(arguments, FOREIGN_WRITES):
-            mirror = await require_paused_mirror(self._mirrors, pair)
-            return ObjectComparison(target, source, prefix=pair.prefix, history=mirror.history)
+            history = await require_history(self._mirrors, pair)
+            comparison = ObjectComparison(target, source, prefix=pair.prefix, history=history)
+            comparison.reads_target = True
+            return comparison
         return ObjectComparison(
             source, await self._open_target(pair), prefix=pair.prefix, replaces_newer=replaces_newer
         )
@@ -201,11 +209,28 @@ class ImportKind:
             sides = await self._places.open_versions(between)
             return VersionSweep(job, sides, decode(job.cursor), options, rate=self._places.rate(between.rate))
         buckets = await self._places.there(between), target
-        rate = self._places.rate(between.rate)
+        prefix, rate = between.prefix, self._places.rate(between.rate)
         if read_flag(job.arguments, FOREIGN_WRITES) and not only_aborts:
-            mirror = await require_paused_mirror(self._mirrors, between)
-            return ForeignWriteSweep(job, buckets, mirror, replaces_newer=replaces_newer, rate=rate)
-        return Sweep(job, *buckets, decode(job.cursor), prefix=between.prefix, replaces_newer=replaces_newer, rate=rate)
+            history = await require_history(self._mirrors, between)
+            return ForeignWriteSweep(job, buckets, history, prefix=prefix, replaces_newer=replaces_newer, rate=rate)
+        tally = decode(job.cursor)
+        return Sweep(job, *buckets, tally, prefix=prefix, replaces_newer=replaces_newer, rate=rate, verifies=verifies)
+
+
+async def _require_only_current(source: RemoteBucket, pair: BucketPair) -> None:
+    """Raises InvalidArgument if the source may have old versions or locks, which the import would leave behind."""
+    if not isinstance(source, HttpBucket):
+        return
+    try:
+        has_locks = await source.has_object_lock()
+    except PermissionDenied:  # Object Lock needs versioning, which a listing also shows
+        has_locks = False
+    if has_locks or await old_versions.is_versioned(source, pair.prefix):
+        raise InvalidArgument(
+            "transfer.has_versions",
+            f"{pair.url} keeps versions{' and locks' if has_locks else ''}, which this import would leave behind",
+            hint="pass --versions to copy them, or --current-only to leave them out",
+        )
 
 
 async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:
@@ -275,4 +300,5 @@ def _record_summary(job: RunningJob, target: str, tally: SweepProgress, noun: st
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
     skipped = f"; {newer} skipped: {_join_failures(tally)}" if tally.kept else ""
     changed = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
-    job.conclude(same + changed + skipped)
+    is_partial = job.arguments.get(VERSIONS) == "no"
+    job.conclude(same + ("; old versions and locks were left out" if is_partial else "") + changed + skipped)

@@ -13,7 +13,7 @@ from dwd.base.ids import JobId, job_name
 from dwd.meta.view import ControlView
 from dwd.objects.s3client.ports import RemoteBucket
 from dwd.objects.transfer.bucket_pair import BucketOpener
-from dwd.objects.transfer.mirror_job import MirrorSpec
+from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.reservations import is_same_server, make_overlap_error
 from dwd.objects.transfer.same_bucket import (

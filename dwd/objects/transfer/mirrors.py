@@ -12,14 +12,15 @@ from shlex import quote
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
+from dwd.base.json_form import from_json
 from dwd.base.units import counted
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.meta.jobs.core.retries import is_retrying
 from dwd.meta.view import ControlView
 from dwd.objects.transfer.core.progress import MirrorStatus, decode_status
-from dwd.objects.transfer.foreign_writes import SURVEYING
-from dwd.objects.transfer.mirror_job import NAME, MirrorSpec, read_spec
-from dwd.objects.transfer.mirror_records import Findings, read_local_findings
+from dwd.objects.transfer.core.target_history import TargetHistory
+from dwd.objects.transfer.mirror_records import HISTORY_KIND, Findings, name_history, read_local_findings
+from dwd.objects.transfer.mirror_spec import NAME, MirrorSpec, read_spec
 
 
 class Health(StrEnum):
@@ -44,16 +45,14 @@ class Mirror:
 
     @property
     def troubles(self) -> int:
-        """The number of objects that failed. During a pass, the failures of the previous one still count."""
+        """The number of objects that cannot be copied or deleted."""
         status = self.following
-        is_resolved = status.next_ms or status.in_step_ms >= self.findings.failed_ms
-        return max(status.tally.trouble_count, 0 if is_resolved else self.findings.failed)
+        return max(self.findings.failed, 0 if status.next_ms else status.tally.trouble_count)
 
     @property
     def checked_ms(self) -> int:
         """When the last complete comparison with the target began, in Unix milliseconds. It is 0 before the first."""
-        status = self.following
-        return status.began_ms if status.next_ms else max(status.in_step_ms, self.findings.failed_ms)
+        return self.following.began_ms if self.following.next_ms else self.findings.checked_ms
 
     @property
     def health(self) -> Health:
@@ -64,11 +63,16 @@ class Mirror:
         if self.troubles:
             return Health.INCOMPLETE
         is_working = self.job.state is JobState.RUNNING and not is_retrying(self.job.blocker)
-        is_surveying = self.job.blocker == SURVEYING
-        return Health.IN_SYNC if is_working and self.following.in_step_ms and not is_surveying else Health.UNKNOWN
+        is_whole = not (self.findings.has_gap or (self.spec.outward and self.findings.is_thorough))
+        return Health.IN_SYNC if is_working and is_whole and self.following.in_step_ms else Health.UNKNOWN
+
+    def measure_overdue_seconds(self, now_ms: int) -> float:
+        """Returns by how much the lag exceeds what the mirror's interval explains. It is 0 before the first sync."""
+        expected_seconds = 0 if self.spec.outward else 2 * self.spec.every_seconds
+        return max(0.0, (self.following.lag_seconds(now_ms) or 0.0) - expected_seconds)
 
     def describe_pause(self) -> str:
-        """Describes why the mirror has paused, and the ways to go on. Returns an empty string if it has not."""
+        """Describes the decision that the mirror waits for, or returns an empty string."""
         if not self.findings.overlap or self.job.state is not JobState.PAUSED:
             return self.describe_foreign_writes()
         job = job_name(self.job.job)
@@ -78,21 +82,15 @@ class Mirror:
         )
 
     def describe_foreign_writes(self) -> str:
-        """Does what `describe_pause` does, for a pause that is due to foreign writes."""
-        if not self.findings.foreign or self.job.state is not JobState.PAUSED:
+        """Does what `describe_pause` does, for keys that are held back."""
+        if not self.findings.foreign:
             return ""
-        job, pair = job_name(self.job.job), self.spec.between
-        url, remote = quote(f"s3://{pair.there}/{pair.prefix}"), f"--remote {quote(pair.remote)}"
-        options = f"--every {self.spec.every_seconds}s" + (" --delete" if self.spec.deletes else "")
-        options += f" --rate {pair.rate}" if pair.rate else ""
-        count, keys = counted(self.findings.foreign, "object", commas=True), map(repr, self.findings.foreign_keys)
+        job, count = job_name(self.job.job), counted(self.findings.foreign, "object", commas=True)
+        keep = f"dwctl bucket resolve {job} --keep target" if self.spec.outward else f"dwctl job cancel {job}"
         return (
-            f"a decision: others changed {count} in the target, such as {', '.join(keys)}. "
-            f"List them with `dwctl bucket compare {job}`. "
-            f"To keep the changes, run `dwctl bucket import {url} {pair.here} {remote} --foreign-writes`, "
-            f"and then `dwctl job resume {job}`, which copies deleted objects to the target again. "
-            f"To overwrite them, run `dwctl job cancel {job}`, "
-            f"and once it has ended, `dwctl bucket mirror {pair.here} {url} {remote} {options}`."
+            f"a decision: others changed {count} in the target, such as "
+            f"{', '.join(map(repr, self.findings.foreign_keys))}. List them with `dwctl bucket compare {job}`. "
+            f"To keep the changes, run `{keep}`. To overwrite them, run `dwctl bucket resolve {job} --keep source`."
         )
 
 
@@ -101,6 +99,23 @@ def list_mirrors(view: ControlView) -> Iterator[Mirror]:
     for row in view.live_jobs():
         if row.kind == NAME:
             yield read_mirror(view, row)
+
+
+def list_restored_mirrors(view: ControlView) -> Iterator[MirrorSpec]:
+    """Yields the mirrors that a backup has brought, and that nobody has started yet."""
+    live = {name_history(mirror.spec) for mirror in list_mirrors(view)}
+    for row in view.records(f"{HISTORY_KIND}/"):
+        if (arguments := from_json(TargetHistory, row.body).arguments) and row.path.partition("/")[2] not in live:
+            yield read_spec(arguments)
+
+
+def format_start_command(spec: MirrorSpec) -> str:
+    pair = spec.between
+    sides = [pair.here, quote(f"s3://{pair.there}/{pair.prefix}")]
+    flags = {"--delete": spec.deletes, "--versions": spec.versions, "--no-tags": not spec.tags}
+    options = [f"--remote {quote(pair.remote)} --every {spec.every_seconds}s", *filter(flags.get, flags)]
+    options += [f"--rate {pair.rate}"] if pair.rate else []
+    return " ".join(["dwctl bucket mirror", *(sides if spec.outward else reversed(sides)), *options])
 
 
 def read_mirror(view: ControlView, row: JobRow) -> Mirror:

@@ -5,13 +5,15 @@ The same code can therefore copy objects into the cluster and out of it.
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.units import KIB
 from dwd.objects.core.ranges import ByteRange, RangeRequest
+from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
 from dwd.objects.upload_port import Body
@@ -101,10 +103,26 @@ class OwnBucket:
     ) -> str:
         deadline = self._new_deadline(body.length or 0)
         with _translate_errors():
+            headers, encryption = await self._prepare_write(headers)
+            target = TRANSFER, self.name, key
             info = await self._objects.put(
-                TRANSFER, self.name, key, body, headers=headers, precondition=precondition, deadline=deadline
+                *target, body, headers=headers, precondition=precondition, encryption=encryption, deadline=deadline
             )
         return info.etag
+
+    async def mark_time(self, prefix: str) -> int:
+        del prefix
+        return self._clock.unix_ms()
+
+    async def keeps_tags(self, key: str) -> bool:
+        del key
+        return True
+
+    async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        with _translate_errors():
+            _ = await self._objects.describe(
+                TRANSFER, self.name, key, lambda old: replace(old, tags=tags), deadline=self._new_deadline()
+            )
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         undeleted = []
@@ -120,8 +138,10 @@ class OwnBucket:
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
         with _translate_errors():
+            headers, encryption = await self._prepare_write(headers)
+            target = TRANSFER, self.name, key
             upload = await self._objects.create_upload(
-                TRANSFER, self.name, key, headers=headers, checksum_kind=None, deadline=self._new_deadline()
+                *target, headers=headers, checksum_kind=None, encryption=encryption, deadline=self._new_deadline()
             )
         return upload.upload_id
 
@@ -161,6 +181,14 @@ class OwnBucket:
             if error.code != "objects.no_such_upload":
                 raise
 
+    async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
+        """Returns a write's headers and encryption. With `kms`, it is encrypted even if the bucket has no default."""
+        if headers.kms is None:
+            return headers, None
+        bucket = await self._objects.bucket(TRANSFER, self.name, deadline=self._new_deadline())
+        is_plain = bucket.encryption.mode is EncryptionMode.NONE
+        return replace(headers, kms=None), Encryption(mode=EncryptionMode.CLUSTER) if is_plain else None
+
     def _new_deadline(self, transfer_bytes: int = 0) -> float:
         return self._clock.monotonic() + CALL_SECONDS + transfer_bytes / BYTES_PER_SECOND_MIN
 
@@ -174,6 +202,7 @@ def to_remote_object(info: ObjectInfo) -> RemoteObject:
         modified_unix_ms=info.modified_unix_ms,
         headers=info.headers,
         checksum=full_checksum,
+        is_encrypted=info.encryption.mode is not EncryptionMode.NONE,
     )
 
 

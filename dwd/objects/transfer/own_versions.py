@@ -12,12 +12,11 @@ from dwd.meta.core.shard.commands import DeleteObject, Imported
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects import multipart, put, versions
-from dwd.objects.at_rest import bucket_encryption
 from dwd.objects.completeness import require_listable_prefix
 from dwd.objects.context import Context, bucket_row, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.names import NEW_KEY, NULL, version_name
-from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.encryption import Encryption
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket
 from dwd.objects.transfer.core.version_plan import VersionCopy
@@ -135,19 +134,6 @@ class _VersionSlot(OwnBucket):
         )
         return info.etag
 
-    async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:
-        headers, encryption = await self._prepare_write(headers)
-        upload = await self._objects.create_upload(
-            TRANSFER,
-            self.name,
-            key,
-            headers=headers,
-            checksum_kind=None,
-            encryption=encryption,
-            deadline=self._new_deadline(),
-        )
-        return upload.upload_id
-
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[CompletedPart], *, precondition: Precondition = NO_CONDITION
     ) -> str:
@@ -159,14 +145,7 @@ class _VersionSlot(OwnBucket):
         return info.etag
 
     async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
-        """Returns the headers and the encryption for the write.
-
-        If the source version is encrypted, the copy is too, even if the bucket has no default encryption.
-        """
-        row = await bucket_row(self._context, self.name, deadline=self._new_deadline())
-        needs_encryption = headers.kms is not None and bucket_encryption(row).mode is EncryptionMode.NONE
-        encryption = Encryption(mode=EncryptionMode.CLUSTER) if needs_encryption else None
-        return replace(headers, origin=self._origin, kms=None), encryption
+        return await super()._prepare_write(replace(headers, origin=self._origin))
 
 
 def _build_import_info(copy: VersionCopy) -> Imported:

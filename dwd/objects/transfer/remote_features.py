@@ -17,6 +17,8 @@ from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
 SAVE_SECONDS = 10.0
+_FORM = "v2"
+"""Marks the results of a probe that wrote a tag and a wrong digest. Other results are detected anew."""
 
 
 class StoredFeatures:
@@ -38,7 +40,7 @@ class StoredFeatures:
         return self._known
 
     async def save(self, features: Features) -> None:
-        command = SetSetting(name=self._setting, value=" ".join((str(self.row.changed), *sorted(features))))
+        command = SetSetting(name=self._setting, value=" ".join((str(self.row.changed), _FORM, *sorted(features))))
         _ = await self._meta.control(command, deadline=self._clock.monotonic() + SAVE_SECONDS)
         self._known = features
 
@@ -67,4 +69,5 @@ def _build_setting_prefix(remote: str) -> str:
 
 def _decode(text: str, row: RemoteRow) -> Features | None:
     stamp, *names = text.split(" ")
-    return frozenset(feature for feature in Feature if feature in names) if stamp == str(row.changed) else None
+    is_current = stamp == str(row.changed) and _FORM in names
+    return frozenset(feature for feature in Feature if feature in names) if is_current else None

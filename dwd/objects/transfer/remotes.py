@@ -9,7 +9,7 @@ import asyncio
 from weakref import WeakValueDictionary
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import NotFound
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.http.tls import client_context
@@ -54,6 +54,7 @@ class Remotes:
         self._servers: dict[tuple[str, bytes, bool], Server] = {}
         self._creating_server = asyncio.Lock()
         self._features: WeakValueDictionary[tuple[str, str], StoredFeatures] = WeakValueDictionary()
+        self._host_credentials: dict[tuple[KeySource, str], HostCredentials] = {}
         self._opened: dict[str, tuple[bytes, Keys]] = {}
 
     async def bucket(self, remote: str, name: str) -> HttpBucket:
@@ -108,7 +109,17 @@ class Remotes:
         """Returns the remote's credentials provider, which uses either stored keys or the host's."""
         if row.source is KeySource.STORED:
             return StoredCredentials(self, row.name)
-        return HostCredentials(self._clock, row.profile)
+        if (origin := (row.source, row.profile)) not in self._host_credentials:
+            uses_role = row.source is KeySource.ROLE
+            self._host_credentials[origin] = HostCredentials(self._clock, row.profile, uses_role=uses_role)
+        return self._host_credentials[origin]
+
+    async def require_lasting_keys(self, remote: str) -> None:
+        """Raises InvalidArgument if the remote's keys will expire, and nothing renews them."""
+        row = self._meta.view.remote(remote)
+        is_fixed = row is not None and row.source in {KeySource.STORED, KeySource.ENVIRONMENT}
+        if row is not None and is_fixed and (await self.credentials(row).keys()).session_token:
+            raise temporary_keys_error(remote)
 
     async def create_server(self, authority: bytes, *, proxy_variables: bool) -> Server:
         """Creates an unshared connection pool. The caller must close it.
@@ -132,3 +143,11 @@ class Remotes:
                 if key not in self._servers:
                     self._servers[key] = await self.create_server(row.authority, proxy_variables=proxy_variables)
         return self._servers[key]
+
+
+def temporary_keys_error(remote: str) -> InvalidArgument:
+    return InvalidArgument(
+        "remote.temporary_keys",
+        f"the keys of remote {remote} are temporary, so a backup, tier, anchor or mirror would soon stop",
+        hint="use keys without a session token, or `dwctl remote add` with --node-role or --node-profile",
+    )

@@ -1,7 +1,7 @@
 """Runs a sweep: one pass over a source bucket that copies the objects that are missing or different in the target.
 
-A sweep that finds nothing to copy proves that the target matches the source. Imports and mirrors therefore repeat
-sweeps.
+A sweep that finds nothing to copy proves that the target matches the source. An import therefore repeats sweeps,
+and a mirror uses them as checks.
 
 Listings resume from the last finished key, never from an S3 continuation token. A token might no longer be valid,
 because a page may take hours to copy, and another node may take over the job.
@@ -29,18 +29,19 @@ from dwd.base.errors import (
     SafetyRefused,
     Unavailable,
 )
-from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import MIB, counted
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import LeaseLost, RunningJob
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.core.retry_policy import should_retry
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
-from dwd.objects.transfer.core.comparison import SyncAction, compare_head, compare_listed, is_newer
+from dwd.objects.transfer.core.comparison import Scrutiny, SyncAction, compare_listed
+from dwd.objects.transfer.core.differences import DifferenceKind
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
-from dwd.objects.transfer.foreign_writes import ForeignWriteCheck
+from dwd.objects.transfer.differences import Mismatch, ObjectComparison
 from dwd.objects.transfer.lookup import find_counterparts, read_first_page
 from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.request_window import RequestWindow
@@ -75,14 +76,6 @@ are down.
 _log = structlog.get_logger("dwd.transfer")
 
 
-@frozen
-class Due:
-    """A pending copy: the source object `wanted`, and the target object `there` that it replaces."""
-
-    wanted: RemoteObject
-    there: RemoteObject | None
-
-
 class Sweep:
     """One pass that copies missing and changed objects from one bucket to another.
 
@@ -90,13 +83,12 @@ class Sweep:
     encodes the progress for the job to store. `at_once` fixes the number of parallel copies.
 
     `is_mirror` means that the job repeats its passes indefinitely. An object is then skipped after any error other than
-    an outage, and unfinished uploads are kept for the next pass. With `check`, the sweep marks its copies, and stops
-    before it replaces a foreign write.
+    an outage, and unfinished uploads are kept for the next pass. With `verifies`, headers and tags are compared too.
     """
 
     noun = "object"
     marks_copies = False
-    """Whether copies get a mirror's mark even without `check`."""
+    """Whether copies get a mirror's mark."""
     extra_failures = 0
     """How many failures of the last `run` concern something that only the target has."""
 
@@ -113,7 +105,8 @@ class Sweep:
         cursor: Callable[[SweepProgress], bytes] = encode,
         at_once: int | None = None,
         is_mirror: bool = False,
-        check: ForeignWriteCheck | None = None,
+        verifies: bool = False,
+        needs_tags: bool = True,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -137,9 +130,15 @@ class Sweep:
         """Some source objects that did not fail."""
         self._uploads = {upload.name: upload for upload in tally.uploads}
         self._told: tuple[OpenUpload, ...] = tally.uploads
-        self._check = check
-        marks = self.marks_copies or check is not None
-        self._copier = Copier(source, target, passing=self._count_and_throttle, uploads=self._uploads, marks=marks)
+        self._scrutiny = Scrutiny.METADATA if verifies else Scrutiny.CONTENT
+        self._copier = Copier(
+            source,
+            target,
+            passing=self._count_and_throttle,
+            uploads=self._uploads,
+            marks=self.marks_copies,
+            needs_tags=needs_tags,
+        )
         self._passed = self._page_bytes = 0
         """The current page's transferred and total bytes."""
 
@@ -214,47 +213,60 @@ class Sweep:
         return f"{count} cannot be copied so far, such as {first.key!r}: {first.why}"
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
-        due, skipped = await self._plan_copies(page)
-        if self._check is not None and due:
-            await self._report_page()  # raises if the lease ran out while this process was stopped
-            replaced = [(item.wanted, item.there) for item in due if item.there is not None]
-            await self._check.require_own(self._source, self._target, replaced)
-            await self._check.announce_copies(self._job, [item.wanted for item in due])
+        planned = await self._plan_copies(page)
+        due = [item for item in planned if item.kind is not DifferenceKind.NEWER]
         self._page_bytes = sum(entry.size for entry in page)
-        self._passed = self._page_bytes - sum(entry.wanted.size for entry in due)
-        sent: set[str] = set()
-        absent: set[str] = set()
-        failures = [FailedObject(key=entry.key, why=KEPT_NEWER) for entry in skipped]
-
-        async def copy_object(item: Due) -> None:
-            outcome = await self._run_with_retries(item.wanted.key, partial(self._copy, item), item.wanted.etag)
-            if isinstance(outcome, FailedObject):
-                failures.append(outcome)
-            else:
-                (sent if outcome else absent).add(item.wanted.key)
-
-        await self._window.run(due, copy_object)
-        lost = await self._find_bad_copies([entry for entry in page if entry.key in sent])
+        self._passed = self._page_bytes - sum(item.source.size for item in due if item.source)
+        sent, absent, failures = await self._copy_all(due)
+        failures += [
+            FailedObject(key=item.key, why=KEPT_NEWER) for item in planned if item.kind is DifferenceKind.NEWER
+        ]
+        lost = await self._find_bad_copies(sent)
         listed = await self._find_still_listed(absent)
         failures += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
         failures += [
             FailedObject(key=key, why="it is listed, but the server returns NoSuchKey") for key in sorted(listed)
         ]
-        copied = [entry for entry in page if entry.key in sent and entry.key not in lost]
         present = [entry for entry in page if entry.key not in absent or entry.key in listed]
         self._add_witnesses(present, {failure.key for failure in failures})
-        self._told = tuple(self._uploads.values())
+        self._count_copies([entry for entry in sent if entry.key not in lost])
         self.tally = replace(
-            self.tally.with_failures(failures).with_uploads(self._told),
+            self.tally.with_failures(failures),
             after=page[-1].key,
             objects=self.tally.objects + len(present),
             bytes=self.tally.bytes + sum(entry.size for entry in present),
             changed=self.tally.changed + len(due),
-            kept=self.tally.kept + len(skipped),
+            kept=self.tally.kept + len(planned) - len(due),
+        )
+        await self._finish_page(failures)
+
+    async def _finish_page(self, failures: Sequence[FailedObject]) -> None:
+        del failures
+        await self._report_page()
+
+    async def _copy_all(self, due: Sequence[Mismatch]) -> tuple[list[RemoteObject], set[str], list[FailedObject]]:
+        """Returns the objects whose contents were sent, the keys that the source no longer has, and the failures."""
+        outcomes: dict[str, FailedObject | bool] = {
+            item.key: FailedObject(key=item.key, why=item.reason) for item in due if item.is_unsure
+        }
+
+        async def copy_object(item: Mismatch) -> None:
+            if (wanted := item.source) is not None and not item.is_unsure:
+                act = partial(self._copy, wanted, item)
+                outcomes[item.key] = await self._run_with_retries(item.key, act, wanted.etag)
+
+        await self._window.run(due, copy_object)
+        sent = [item.source for item in due if item.source and outcomes[item.key] is True and item.tags is None]
+        absent = {key for key, outcome in outcomes.items() if outcome is False}
+        return sent, absent, [outcome for outcome in outcomes.values() if isinstance(outcome, FailedObject)]
+
+    def _count_copies(self, copied: Sequence[RemoteObject]) -> None:
+        self._told = tuple(self._uploads.values())
+        self.tally = replace(
+            self.tally.with_uploads(self._told),
             copied=self.tally.copied + len(copied),
             copied_bytes=self.tally.copied_bytes + sum(entry.size for entry in copied),
         )
-        await self._report_page()
 
     def _add_witnesses(self, page: Sequence[RemoteObject], failed: set[str]) -> None:
         """Keeps the objects with the lowest hashes of their keys, which are spread evenly over the source."""
@@ -292,36 +304,23 @@ class Sweep:
         await self._window.run(keys - listed, check_listed)
         return listed
 
-    async def _plan_copies(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
-        """Returns the pending copies, and the objects skipped because the target is newer."""
+    async def _plan_copies(self, page: Sequence[RemoteObject]) -> list[Mismatch]:
         listed = await self._find_in_target(page)
-        due: list[Due] = []
-        skipped: list[RemoteObject] = []
-        for source in page:
-            target = listed.get(source.key)
-            verdict = compare_listed(source, target)
-            if verdict is SyncAction.ASK:
-                try:
-                    verdict = compare_head(source, current := await self._target.find(source.key))
-                    if current is None or target is None or current.etag != target.etag:
-                        target = current  # otherwise the listing's entry stays, because its time has milliseconds
-                except DwError as error:  # a mirror replaces a copy that cannot be read
-                    if not self._is_mirror or is_outage(error):
-                        raise
-                    await self._require_buckets_listable(source.key)
-            if verdict is SyncAction.SAME:
-                continue
-            if target is not None and not self._replaces_newer and target.modified_unix_ms >= source.modified_unix_ms:
-                target = await self._target.find(source.key)
-                if target is not None and is_newer(target, source):
-                    skipped.append(source)
-                    continue
-            due.append(Due(wanted=source, there=target))
-        return due, skipped
+        comparison = ObjectComparison(
+            self._source,
+            self._target,
+            prefix=self._prefix,
+            replaces_newer=self._replaces_newer,
+            scrutinize=lambda *_: self._scrutiny,
+        )
+        return await comparison.find_mismatches([(entry, listed.get(entry.key)) for entry in page])
 
-    async def _copy(self, due: Due) -> bool:
-        async with self._large if due.wanted.size > SMALL_BYTES_MAX else nullcontext():
-            await self._copier.copy(due.wanted, due.there)
+    async def _copy(self, wanted: RemoteObject, due: Mismatch) -> bool:
+        if due.tags is not None:
+            await self._copier.copy_tags(due.key, due.tags)
+            return True
+        async with self._large if wanted.size > SMALL_BYTES_MAX else nullcontext():
+            await self._copier.copy(wanted, due.target)
         return True
 
     async def _run_with_retries(
@@ -348,7 +347,7 @@ class Sweep:
                     raise Unavailable(error.code, error.message, hint=error.hint) from error
                 if error.retryable and self._may_skip(error):
                     await self._require_buckets_listable(key)
-                if tries == TRIES or not (error.retryable or isinstance(error, Corrupt)):
+                if tries == TRIES or not should_retry(error, tries):
                     if self._may_skip(error):
                         return self._record_skipped_object(key, version, error)
                     error.message = mask_card_numbers(f"{key!r}: {error.message}")

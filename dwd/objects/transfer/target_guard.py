@@ -22,10 +22,10 @@ from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.ids import JobId, job_name
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.view import ControlView
-from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, MayDropTags, RemoteBucket, RemoteObject, Undeleted
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, Undeleted
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView
-from dwd.objects.transfer.mirror_job import MirrorSpec
 from dwd.objects.transfer.mirror_neighbors import Neighbor, NeighborFinder, describe_target
+from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirrors import list_mirrors
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.transfer.reservations import (
@@ -180,9 +180,9 @@ class _GuardedTarget(PrefixView):
         await self._require_own(key)
         return await super().complete_upload(key, upload, parts, precondition=precondition)
 
-    async def ensure_tags(self, key: str, tags: Mapping[str, str], *, etag: str) -> None:
-        if isinstance(self._whole, MayDropTags):
-            await self._whole.ensure_tags(key, tags, etag=etag)
+    async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        await self._require_own(key)
+        await super().set_tags(key, tags)
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         """Deletes the objects, except those that were reserved since they were listed, or may be another mirror's."""

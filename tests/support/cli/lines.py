@@ -46,6 +46,8 @@ RESULT = [
 ]
 TRANSFER: dict[str, Any] = {"JobInfo.arguments": {"here": "photos"}, "ListTransferDifferencesReply.next_after": ""}
 TRANSFER |= {"TransferDifference.state": "missing", "TransferDifference.reason": "", "TransferDifference.version": ""}
+MIRROR: dict[str, Any] = {"JobInfo.kind": "bucket.mirror", "JobInfo.arguments": {"here": "photos", "outward": "yes"}}
+MIRROR |= {"JobInfo.over": lambda call: call > 1}
 QUERIES: dict[str, Any] = {
     "QueryInfo.shape": "select sum(price) from read('?') where day > $day",
     "QueryInfo.node": "n2",
@@ -93,6 +95,7 @@ class Line:
 
 
 INSTEAD = (
+    Line("bucket resolve j142 --keep target", MIRROR),
     Line("export", {"ExportClusterFileReply.content": "{}"}),
     Line("diff --filename cluster.yaml", CHANGES),
     Line("apply --filename cluster.yaml", CHANGES),

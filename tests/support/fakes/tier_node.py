@@ -130,7 +130,7 @@ async def tier_node(root: Path, clock: Clock = CLOCK) -> AsyncIterator[TierNode]
             assert (remote, name) == ("far", "cold")
             return far
 
-        remotes: Any = SimpleNamespace(bucket=bucket, probe=AsyncMock())
+        remotes: Any = SimpleNamespace(bucket=bucket, probe=AsyncMock(), require_lasting_keys=AsyncMock())
         topology = NodeTopology(cluster.topology, NodeId(1))
         depots = RemoteTiers(
             remotes=remotes, meta=node.meta, keys=node.context.keys, cluster=ClusterId(CLUSTER), clock=clock

@@ -7,10 +7,11 @@ from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError
+from dwd.base.errors import Conflict, DwError
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.bucket_pair import BucketPair
+from dwd.objects.transfer.change_feed import TRUNCATED, ChangedKeys, Positions
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
@@ -83,6 +84,29 @@ class Unspoken:
         await self._reader.close()
 
 
+class MemoryFeed:
+    """A `ChangeFeed` with one shard. It finds the changes by comparing the bucket with what it saw last."""
+
+    def __init__(self, objects: MemoryObjects, bucket: str) -> None:
+        self._objects, self._bucket = objects, bucket
+        self._seen: dict[str, object] = {}
+        self.log: list[str] = [""]
+        self.expired = 0
+        """How many entries of `log` are forgotten."""
+
+    async def find_end(self) -> Positions:
+        now = dict(self._objects._buckets[self._bucket].objects)
+        self.log += [key for key in sorted(now | self._seen) if now.get(key) is not self._seen.get(key)]
+        self._seen = dict(now)
+        return {1: len(self.log)}
+
+    async def read(self, positions: Positions) -> ChangedKeys:
+        end = await self.find_end()
+        if positions[1] < self.expired:
+            raise Conflict(TRUNCATED, "deletions have expired")
+        return ChangedKeys(keys=frozenset(self.log[positions[1] :]), positions=end, has_more=False)
+
+
 class TwoSides:
     """`dwd.objects.transfer.bucket_pair.BucketOpener`, both sides in memory."""
 
@@ -91,6 +115,7 @@ class TwoSides:
         self.theirs, self.ours = MemoryObjects(clock), MemoryObjects(clock)
         self.far = Odd(self.theirs, clock, "src")
         self.near = OwnBucket(self.ours, clock, "dst")
+        self.feed = MemoryFeed(self.ours, "dst")
         self.bucket_rate: TokenBucket | None = None
 
     async def open(self) -> TwoSides:
@@ -105,6 +130,12 @@ class TwoSides:
 
     async def here(self, _between: BucketPair) -> RemoteBucket:
         return self.near
+
+    async def require_lasting_keys(self, _between: BucketPair) -> None:
+        """Its keys never expire."""
+
+    def open_feed(self, _between: BucketPair) -> MemoryFeed:
+        return self.feed
 
     def rate(self, _bytes_per_second: int) -> TokenBucket | None:
         return self.bucket_rate

@@ -106,7 +106,7 @@ ADD_OR_TUNE = """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
 
 
-TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply"}
+TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply", "bucket resolve"}
 SAMPLES = {
     ("undo", "since"): "1h",
     ("compliance disable", "framework"): "hipaa",

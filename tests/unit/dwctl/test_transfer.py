@@ -35,7 +35,7 @@ def test_mirror_goes_either_way(dwctl: Dwctl, node: Node) -> None:
     assert wanted(node) == {"remote": "m", "there": "src", "here": "dst", "every": "3600"}
     ran = dwctl("bucket", "mirror", "own", "s3://away/p", "--remote", "m", "--delete", "--dry-run")
     assert ran.code == 0
-    outward = {"remote": "m", "there": "away", "prefix": "p", "here": "own", "every": "600"}
+    outward = {"remote": "m", "there": "away", "prefix": "p", "here": "own", "every": "604800"}
     assert wanted(node) == {**outward, "outward": "yes", "delete": "yes"}
 
 

@@ -44,13 +44,19 @@ def add(
     lock_days: Annotated[
         int, typer.Option(min=0, max=36500, help="Apply object lock on the target for this many days.")
     ] = 0,
+    remote_class: Annotated[str, typer.Option(help="The remote's storage class for data, such as STANDARD_IA.")] = "",
 ) -> None:
     """Create a repository in an empty location.
 
     It is pruned daily. Its catalog is verified daily and its content weekly.
     """
     request = client.repositories_pb.AddRepositoryRequest(
-        name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
+        name=name,
+        location=location,
+        recipients=recipient,
+        escrows=escrow,
+        lock_days=lock_days,
+        remote_class=remote_class,
     )
     repository = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
     _print_repository(sink, repository, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")

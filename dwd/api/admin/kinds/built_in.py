@@ -10,6 +10,7 @@ _HARDWARE = LeftOut("It describes the nodes and devices of the lost cluster.")
 _CONSENSUS = LeftOut("It belongs to the Raft log of the lost cluster.")
 _SHARDS = LeftOut("A new cluster has its own shards.")
 _REGIONS = LeftOut("A new cluster belongs to no federation.")
+_MIRROR_TIMES = ("copied_until_ms", "resumed_ms", "resumed_until_ms")
 
 KINDS = (
     Kind(
@@ -194,14 +195,19 @@ KINDS = (
     ),
     Kind(
         name="jobs",
-        title="Bucket mirrors and other jobs",
-        tables={"jobs": LeftOut(TEMPORARY.reason, "mirrors were running: start them again with `dwctl bucket mirror`")},
+        title="Jobs",
+        tables={
+            "jobs": LeftOut(TEMPORARY.reason, "mirrors are paused: `dwctl bucket mirrors` shows how to start them")
+        },
         records={"job.stalls": DERIVED, "mirror.findings": TEMPORARY},
     ),
     Kind(
-        name="mirror_targets",
-        title="What bucket mirrors know about their targets",
-        records={"mirror.target": Saved("mirror target", progress=("copied_until_ms", "in_step_ms"))},
+        name="mirrors",
+        title="Bucket mirrors",
+        records={"mirror.target": Saved("mirror target", progress=(*_MIRROR_TIMES, "in_step_ms"))},
+        note="A restore leaves them paused.",
+        handler="dwd.api.admin.kinds.mirrors:MirrorHandler",
+        after=("buckets", "remotes"),
     ),
     Kind(
         name="authorities",

@@ -49,7 +49,8 @@ async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) ->
             stack.push_async_callback(server.close)
             secret, token = reveal_secret(entry.secret_key), reveal_secret(entry.session_token)
             keys = Keys(access_key=entry.access_key, secret_key=secret, session_token=token)
-            credentials = FixedCredentials(keys) if secret else HostCredentials(clock, entry.profile)
+            of_host = HostCredentials(clock, entry.profile, uses_role=entry.source == "role")
+            credentials = FixedCredentials(keys) if secret else of_host
             address = ServerAddress(endpoint=entry.endpoint, region=entry.region, virtual_host=entry.virtual_host)
             yield HttpBucket(server, credentials, address, bucket)
     except TimeoutError:

@@ -29,7 +29,7 @@ class RemoteEntry(Entry):
     authority: str = ""
     """CA certificates in PEM, to use instead of the system's."""
     source: Keyword = "stored"
-    """Where the credentials come from: "stored", or the "environment" or a "profile" of each node."""
+    """Where the credentials come from: "stored", or the "environment", a "profile" or the "role" of each node."""
     profile: str = ""
     access_key: str = ""
     secret_key: Secret = None

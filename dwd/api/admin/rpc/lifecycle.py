@@ -85,8 +85,11 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
     async def SetStorageClass(self, request: pb.SetStorageClassRequest, context: Context) -> pb.ListStorageClassesReply:
         if request.depot and request.profile:
             raise InvalidArgument("storage_class.both", "a storage class can have a profile or a remote tier, not both")
+        if request.remote_class and not request.depot:
+            raise InvalidArgument("remote.storage_class", "only a remote tier can name the remote's storage class")
         if request.depot:
-            await set_remote_tier(self._context, request.name, request.depot, by=str(peer_of(context)))
+            by = str(peer_of(context))
+            await set_remote_tier(self._context, request.name, request.depot, by=by, remote_class=request.remote_class)
         else:
             await set_storage_class(self._context, request.name, request.profile, by=str(peer_of(context)))
         reply = await self.ListStorageClasses(pb.ListStorageClassesRequest(), context)

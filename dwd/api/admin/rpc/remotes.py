@@ -17,7 +17,8 @@ from dwd.net.rpc.guard import peer_of
 from dwd.objects.s3client.core.features import Features
 from dwd.objects.transfer.copy_job import CopyKind
 from dwd.objects.transfer.differences import Compares, list_differences
-from dwd.objects.transfer.mirrors import Mirror, list_mirrors
+from dwd.objects.transfer.mirror_spec import MirrorSpec
+from dwd.objects.transfer.mirrors import Health, Mirror, format_start_command, list_mirrors, list_restored_mirrors
 from dwd.objects.transfer.remote_features import read_common_features
 from dwd.pb.admin.v1 import remotes_pb2 as pb
 from dwd.pb.admin.v1 import remotes_pb2_grpc
@@ -44,10 +45,9 @@ class RemotesServicer(Servicer, remotes_pb2_grpc.RemotesServicer):
         return pb.RemoteBucketPolicy(document=await remotes.fetch_policy(self._context, request.name, request.bucket))
 
     async def ListMirrors(self, request: pb.ListMirrorsRequest, context: Context) -> pb.ListMirrorsReply:
-        now = self._context.clock.unix_ms()
-        return pb.ListMirrorsReply(
-            mirrors=[mirror_info(mirror, now) for mirror in list_mirrors(self._context.meta.view)]
-        )
+        now, view = self._context.clock.unix_ms(), self._context.meta.view
+        active = (mirror_info(mirror, now) for mirror in list_mirrors(view))
+        return pb.ListMirrorsReply(mirrors=[*active, *map(_describe_restored, list_restored_mirrors(view))])
 
     async def ListTransferDifferences(
         self, request: pb.ListTransferDifferencesRequest, context: Context
@@ -89,6 +89,18 @@ def remote_info(row: RemoteRow, features: Features | None = None) -> pb.RemoteIn
         changed_by=row.changed_by,
         probed=features is not None,
         supports=sorted(feature.value for feature in features or ()),
+    )
+
+
+def _describe_restored(spec: MirrorSpec) -> pb.MirrorInfo:
+    local, remote = spec.between.here, spec.between.url
+    return pb.MirrorInfo(
+        state="paused",
+        source=local if spec.outward else remote,
+        target=remote if spec.outward else local,
+        every_seconds=spec.every_seconds,
+        waits_for=f"its start after a restore: `{format_start_command(spec)}`",
+        health=Health.UNKNOWN,
     )
 
 

@@ -56,9 +56,12 @@ def operator_gauges(rows: Iterable[OperatorRow], now_ms: int) -> Values:
         )
 
 
-def mirror_gauges(mirrors: Iterable[Mirror]) -> Values:
+def mirror_gauges(mirrors: Iterable[Mirror], now_ms: int) -> Values:
     for mirror in mirrors:
         labels = {"job_id": job_name(mirror.job.job)}
+        if (lag_seconds := mirror.following.lag_seconds(now_ms)) is not None:
+            yield gauges.MIRROR_LAG, lag_seconds, labels
+        yield gauges.MIRROR_OVERDUE, mirror.measure_overdue_seconds(now_ms), labels
         yield gauges.MIRROR_FAILED, mirror.troubles, labels
         yield gauges.MIRROR_FOREIGN_WRITES, max(mirror.findings.foreign, int(bool(mirror.findings.overlap))), labels
 

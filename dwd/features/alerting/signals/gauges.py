@@ -40,6 +40,20 @@ JOB_STALLED = gauge(
     labels=("job_id", "kind"),
     needed_by=Audience.ON_CALL,
 )
+MIRROR_LAG = gauge(
+    "dwd.transfer.mirror.lag",
+    "Time since a bucket mirror was last known to be in sync; reported by the control group leader",
+    "s",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
+MIRROR_OVERDUE = gauge(
+    "dwd.transfer.mirror.overdue",
+    "Lag of a bucket mirror beyond what its interval explains; reported by the control group leader",
+    "s",
+    labels=("job_id",),
+    needed_by=Audience.ON_CALL,
+)
 MIRROR_FAILED = gauge(
     "dwd.transfer.mirror.failed",
     "Objects that a bucket mirror cannot copy or delete; reported by the control group leader",
@@ -50,7 +64,7 @@ MIRROR_FAILED = gauge(
 MIRROR_FOREIGN_WRITES = gauge(
     "dwd.transfer.mirror.foreign_writes",
     (
-        "Objects that others changed in the target of a paused bucket mirror, and at least 1 if another job uses "
+        "Objects that others changed in the target of a bucket mirror, and at least 1 if another job uses "
         "that target; reported by the control group leader"
     ),
     "{object}",
@@ -86,6 +100,8 @@ OF_THE_LEADER = (
     MEMBER_FAILED_OVER,
     VERSIONS,
     JOB_STALLED,
+    MIRROR_LAG,
+    MIRROR_OVERDUE,
     MIRROR_FAILED,
     MIRROR_FOREIGN_WRITES,
     OPERATOR_OVERDUE,

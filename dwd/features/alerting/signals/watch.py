@@ -112,7 +112,7 @@ class StateWatch:
         if topology is not None and context.host.leads(CONTROL_GROUP):
             yield from control.member_gauges(topology, now_ms)
             yield from control.operator_gauges(context.meta.view.operators().operators, now_ms)
-            yield from control.mirror_gauges(list_mirrors(context.meta.view))
+            yield from control.mirror_gauges(list_mirrors(context.meta.view), now_ms)
             for signals in self._added:
                 yield from signals(context)
             yield from self._stalls.compute_job_gauges(context.jobs.live(), now_ms)

@@ -17,7 +17,13 @@ from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
-from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
+from dwd.features.backup.catalogue.lookup import (
+    advise_on_repo,
+    check_remote_class,
+    offer_earlier_repo,
+    open_named_repo,
+    require_repo,
+)
 from dwd.features.backup.catalogue.reservations import require_free_location, reserve_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.timetable import Timetable
@@ -64,11 +70,14 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             lock_days=request.lock_days,
             identity=parse_identity(request.identity) if request.identity else None,
             take_over=request.take_over,
+            remote_class=request.remote_class,
         )
         if spec.identity is None:
             await require_free_location(self._context, spec.name, spec.location)
         else:  # mirrors are no reason to refuse an existing repository, because they leave it alone once it is attached
             await check_against_jobs(self._context, reserve_repo(spec.name, spec.location), spec.location)
+        if spec.remote_class:
+            await check_remote_class(self._dr, spec.location, spec.remote_class)
         repository = await registry.add_repo(self._dr, spec, self._probe)
         _log.info("repository added", repo=spec.name, location=spec.location, taken_over=spec.take_over, by=spec.by)
         return await self._describe_repository(spec.name, repository)

@@ -34,6 +34,8 @@ class Repo:
     read_only: bool = False
     added_unix_ms: int = 0
     added_by: str = ""
+    remote_class: str = ""
+    """The remote's storage class for packs, or "" for its default."""
 
 
 @frozen

@@ -49,7 +49,7 @@ async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> K
 async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -> Repository:
     """Opens a repository with the key in its record. Raises as `require_repo`, `open_repository` and `check_owner`."""
     record = await require_repo(dr, name, writable=writable)
-    target = await open_target_at(dr, record.value.location)
+    target = await open_target_at(dr, record.value.location, record.value.remote_class)
     repository = await open_repository(target, repos(dr).decrypt_secret(record), scratch=dr.scratch)
     if writable:
         await repository.check_owner(dr.cluster)
@@ -108,14 +108,23 @@ def parse_location(location: str) -> tuple[str, str, str]:
     return match["remote"] or "", match["bucket"] or "", match["prefix"] or ""
 
 
-async def open_target_at(dr: DrContext, location: str) -> Target:
+async def check_remote_class(dr: DrContext, location: str, remote_class: str) -> None:
+    """Raises InvalidArgument or the server's error unless a repository there can use this storage class."""
+    remote, bucket, prefix = parse_location(location)
+    if not remote:
+        raise InvalidArgument("remote.storage_class", "a directory has no storage classes", hint="omit the class")
+    folder = f"{prefix.strip('/')}/partial/".lstrip("/")
+    await (await dr.remotes.bucket(remote, bucket)).check_storage_class(remote_class, folder)
+
+
+async def open_target_at(dr: DrContext, location: str, remote_class: str = "") -> Target:
     """Opens the storage at a location, which is an absolute path or `<remote S3 server>:<bucket>/<prefix>`.
 
     The latter may end with `@as-of=TIME`. Raises InvalidArgument or NotFound.
     """
     remote, bucket, prefix = parse_location(location)
     if remote:
-        return make_s3_target(await dr.remotes.bucket(remote, bucket), prefix, split_as_of(location)[1])
+        return make_s3_target(await dr.remotes.bucket(remote, bucket), prefix, split_as_of(location)[1], remote_class)
     return DirectoryTarget(Path(location))
 
 

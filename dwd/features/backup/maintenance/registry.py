@@ -57,6 +57,7 @@ class RepoSpec:
     lock_days: int = 0
     identity: Identity | None = None
     take_over: bool = False
+    remote_class: str = ""
 
 
 async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) -> Repository:
@@ -91,7 +92,13 @@ async def add_repo(dr: DrContext, spec: RepoSpec, probe: Probe | None = None) ->
             )
     if spec.take_over:
         await repository.take_over(dr.cluster)
-    repo = Repo(location=spec.location, read_only=read_only, added_unix_ms=dr.clock.unix_ms(), added_by=spec.by)
+    repo = Repo(
+        location=spec.location,
+        read_only=read_only,
+        added_unix_ms=dr.clock.unix_ms(),
+        added_by=spec.by,
+        remote_class=spec.remote_class,
+    )
     await repos(dr).put(spec.name, repo, expected=old.revision if old else ABSENT, secret=repository.key.secret)
     for work, cron in DEFAULT_SCHEDULES.items():
         withheld = work == PRUNE and spec.take_over  # after a disaster, people decide when the old backups may go

@@ -428,6 +428,8 @@ class KeySource(IntEnum):
     """The environment variables of each node's daemon."""
     PROFILE = 2
     """A named profile in the AWS credentials or config file on each node."""
+    ROLE = 3
+    """The role of each node's pod or instance."""
 
 
 @frozen

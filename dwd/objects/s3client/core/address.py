@@ -14,6 +14,8 @@ from dwd.objects.s3protocol.encoding import encode
 
 AWS_REGION = "us-east-1"
 """The default region for remote S3 servers. From this region, AWS can locate any bucket."""
+_AWS_DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
+"""The domains of the AWS partitions that have their own, by the first word of a region's name."""
 _PORTS = {"https": 443, "http": 80}
 _URL_CHARACTERS_MAX = 255
 
@@ -53,7 +55,7 @@ class ServerAddress:
 
     def _get_scheme_and_host(self) -> tuple[str, str]:
         if self.is_aws:
-            suffix = "amazonaws.com.cn" if self.region.startswith("cn-") else "amazonaws.com"
+            suffix = _AWS_DOMAINS.get(self.region.partition("-")[0], "amazonaws.com")
             return "https", f"s3.{self.region}.{suffix}"
         parts = urlsplit(self.endpoint)
         return parts.scheme, parts.netloc

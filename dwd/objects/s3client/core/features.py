@@ -17,11 +17,13 @@ class Feature(StrEnum):
     IF_MATCH = "if-match"
     IF_MATCH_UNQUOTED = "if-match-unquoted"
     TAGS = "tags"
+    CONTENT_MD5 = "content-md5"
+    """The server refuses an upload that does not match its Content-MD5."""
     OBJECT_LOCK = "object-lock"
 
 
 Features = frozenset[Feature]
-ASSUMED: Features = frozenset(Feature)
+ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5}
 """The features assumed for a server that was not probed. Each counts as supported until the server rejects it."""
 PROBE_NAME = ".dwd-probe-"
 _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")

@@ -100,7 +100,8 @@ def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
 
 def uses_sse_c_or_kms(headers: Mapping[str, str]) -> bool:
     """Returns whether the object uses SSE-C or SSE-KMS, so that its ETag is not its MD5."""
-    return any(name in headers for name in _OWN_KEY)
+    is_kms = headers.get("x-amz-server-side-encryption", "").startswith("aws:kms")
+    return is_kms or any(name in headers for name in _OWN_KEY)
 
 
 def has_tags(headers: Mapping[str, str]) -> bool:

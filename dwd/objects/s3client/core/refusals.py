@@ -8,6 +8,7 @@ Source: AWS "Error responses", "CopyObject" (on errors during the copy).
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 
 from dwd.base.errors import (
@@ -60,6 +61,7 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "SlowDownRead": (Busy, "remote.slow_down", ""),
     "SlowDownWrite": (Busy, "remote.slow_down", ""),
     "RequestLimitExceeded": (Busy, "remote.slow_down", ""),
+    "RequestRateLimitExceeded": (Busy, "remote.slow_down", ""),
     "Throttling": (Busy, "remote.slow_down", ""),
     "ThrottlingException": (Busy, "remote.slow_down", ""),
     "TooManyRequests": (Busy, "remote.slow_down", ""),
@@ -71,26 +73,26 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "EntityTooLarge": (InvalidArgument, "remote.too_large", ""),
     "NotImplemented": (InvalidArgument, "remote.not_offered", "the server does not support this operation"),
 }
+_INSUFFICIENT_STORAGE = 507
 _BY_STATUS: Mapping[int, str] = {
     401: "InvalidAccessKeyId",
     403: "AccessDenied",
     408: "RequestTimeout",
     412: "PreconditionFailed",
     429: "SlowDown",
-    500: "InternalError",
+    **dict.fromkeys(set(range(500, 600)) - {_INSUFFICIENT_STORAGE}, "InternalError"),
     501: "NotImplemented",
-    502: "InternalError",
     503: "SlowDown",
-    504: "InternalError",
 }
 """The S3 error code assumed for each HTTP status if the response has no known S3 error code.
 
 Responses to HEAD and responses from a proxy have none. 404 and 416 are left out on purpose: only S3's own error code
 proves that an object or a byte range does not exist.
 """
-_INSUFFICIENT_STORAGE = 507
 _FULL = frozenset({"QuotaExceeded", "InsufficientCapacity", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"})
 """Error codes that mean the server is out of space. The translated error gets the field `full`."""
+_FINAL_CODE = re.compile(r"Invalid|Malformed|Missing|NoSuch|NotFound|NotAllowed|TooLong|TooLarge|TooSmall|Already|Lock")
+"""Matches the families of error codes that find fault with the request itself."""
 
 
 @frozen
@@ -121,6 +123,13 @@ def find_embedded_error(body: bytes) -> DwError | None:
 def is_unsupported(error: DwError) -> bool:
     """Returns whether the S3 server itself, not a proxy, rejected a header or operation as unsupported."""
     return error.fields.get("s3_code") in {"NotImplemented", "InvalidArgument", "MethodNotAllowed"}
+
+
+def is_unknown(error: DwError) -> bool:
+    """Returns whether the server refused with a code of its own, which may mean "try again"."""
+    code = str(error.fields.get("s3_code", ""))
+    is_final = not code or "full" in error.fields or _FINAL_CODE.search(code)
+    return error.code == "remote.refused" and not is_final
 
 
 def _parse_error(body: bytes) -> dict[str, str]:

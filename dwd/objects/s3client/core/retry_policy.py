@@ -11,17 +11,21 @@ from __future__ import annotations
 from dwd.base import backoff
 from dwd.base.clock import Rng
 from dwd.base.errors import Busy, Corrupt, DwError
+from dwd.objects.s3client.core.refusals import is_unknown
 
 TRIES_MAX = 6
+UNKNOWN_TRIES_MAX = 3
 PAUSE_SECONDS_MIN = 0.2
 PAUSE_SECONDS_MAX = 20.0
 WANTED_SECONDS_MAX = 60.0
 """The longest Retry-After delay that is honored."""
 
 
-def should_retry(error: DwError) -> bool:
-    """Returns whether to retry. Corrupt data is retried too, since it may have been damaged in transit."""
-    return error.retryable or isinstance(error, Corrupt)
+def should_retry(error: DwError, failures: int) -> bool:
+    """Returns whether to try again after this many `failures`. Corrupt data may have been damaged in transit."""
+    if error.retryable or isinstance(error, Corrupt):
+        return failures < TRIES_MAX
+    return is_unknown(error) and failures < UNKNOWN_TRIES_MAX
 
 
 def choose_retry_seconds(failures: int, rng: Rng) -> float:

@@ -23,6 +23,8 @@ from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
 MODIFIED = "mtime"
 """The metadata key for the source's modification time in Unix seconds, as used by rclone and s3fs."""
+MARK = "dwd-mirror"
+"""The metadata key by which a mirror recognizes its copies."""
 USER_METADATA_BYTES_MAX = 2_048
 _WEAK = "W/"
 
@@ -35,6 +37,17 @@ class SyncAction(Enum):
     DIFFERS = "differs"
     ASK = "ask"
     """The listings are inconclusive, so the copy needs a HEAD request."""
+
+
+class Scrutiny(Enum):
+    """How closely an object is compared with its copy."""
+
+    SIZE = "size"
+    """The copy was compared before, and neither side was written since. It takes no request."""
+    CONTENT = "content"
+    """It takes a request only if the listed ETags differ."""
+    METADATA = "metadata"
+    """Headers and tags are compared too. It takes a request to each side."""
 
 
 def compare_listed(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
@@ -54,6 +67,14 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
     source_etag = copy.headers.user.get(SOURCE_ETAG, "")
     comparable = is_md5_etag(source_etag) and _has_md5_etag(copy)
     return SyncAction.SAME if source_etag.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
+
+
+def has_same_headers(source: ObjectHeaders, copy: ObjectHeaders) -> bool:
+    """Compares the headers and user metadata of two HEAD responses, without the entries that transfers add."""
+    added = {SOURCE_ETAG, MARK} if MODIFIED in source.user and MODIFIED in copy.user else {SOURCE_ETAG, MARK, MODIFIED}
+    names = (source.user.keys() | copy.user.keys()) - added
+    is_alike = (source.content_type, dict(source.system)) == (copy.content_type, dict(copy.system))
+    return is_alike and all(source.user.get(name) == copy.user.get(name) for name in names)
 
 
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:

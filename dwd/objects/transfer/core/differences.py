@@ -38,5 +38,3 @@ class Difference:
     version: str = ""
     """The S3 version ID. It is empty if the job copies only current objects."""
     reason: str = ""
-    target_ms: int = 0
-    """When the target's object was written, by the target's clock."""

@@ -4,7 +4,7 @@ A mirror marks each copy with the user metadata MARK. The mark holds the time of
 its key, size and ETag. So a copy is recognized even if its upload was never acknowledged. An object that a client made
 from a copy is not, although it may have inherited the metadata.
 
-An object without a valid mark is foreign, unless the target already held it when the mirror last accepted its contents.
+An object without a valid mark is foreign, unless the target already held it when the mirror was started.
 
 Invariant: a time of the target's clock is compared only with other times of that clock, or with a margin of
 CLOCK_SKEW_MS_MAX.
@@ -13,16 +13,16 @@ CLOCK_SKEW_MS_MAX.
 from __future__ import annotations
 
 import zlib
-from dataclasses import replace
+from collections.abc import Mapping
+from dataclasses import field, replace
 
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.s3client.ports import RemoteObject
-from dwd.objects.transfer.core.comparison import add_user_metadata, read_source_etag
+from dwd.objects.transfer.core.comparison import MARK, add_user_metadata, read_source_etag
 from dwd.objects.transfer.core.differences import DifferenceKind
 from dwd.objects.values import ObjectHeaders
 
-MARK = "dwd-mirror"
 CLOCK_SKEW_MS_MAX = 15 * 60_000
 """The largest difference between two clocks at which S3 servers accept signed requests."""
 COMMIT_MS_MAX = 1_000
@@ -35,28 +35,42 @@ class TargetHistory:
 
     job: int = 0
     accepted_ms: int = 0
-    """The target's time of the newest object that the mirror has accepted as its own to replace."""
+    """The target's time up to which the mirror may replace whatever was written."""
     protected_from_ms: int = 0
     protected_until_ms: int = -1
-    """The target's times of foreign objects that were no obstacle so far, because the source lacks their keys."""
+    """The target's times of foreign objects before `accepted_ms`. Only release 1.5 sets them."""
     copied_until_ms: int = 0
     """The source's time of the newest object that the mirror may have copied. It is stored before the copy starts.
 
     A later mark shows that the cluster went back to an earlier state, so the copy may be the only one.
     """
     in_step_ms: int = 0
-    """The source's time at which the mirror was last in sync before its latest interruption, or 0."""
+    """The source's time at which the mirror was last in sync, or 0. `as_of` sets it."""
     has_unmarked_copies: bool = False
-    """Whether release 1.4, which sets no mark, may have made copies after `accepted_ms`."""
+    """Whether imports or earlier releases, which set no mark, may have made copies after `accepted_ms`."""
     is_restored: bool = False
-    """Whether the history comes from a backup, and the target has not been accepted since."""
+    """Whether the history comes from a backup, and every check since has found foreign writes."""
     deletes: bool = False
+    resumed_ms: int = 0
+    resumed_until_ms: int = 0
+    """The target's time when a node took the mirror up, and `copied_until_ms` at that time.
 
-    def needs_lookup(self, target: RemoteObject, *, after_interruption: bool = True) -> bool:
+    They judge the copies from before then, until a check finds no foreign write. `resumed_ms` is then 0.
+    """
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    """The arguments of the mirror's job, once it has begun. They start it again after a restore."""
+
+    def as_of(self, in_step_ms: int, *, outward: bool) -> TargetHistory:
+        """Returns the history of a mirror that was last in sync at this time of this cluster's clock."""
+        return replace(self, in_step_ms=in_step_ms if outward else max(0, in_step_ms - CLOCK_SKEW_MS_MAX))
+
+    def without_doubts(self) -> TargetHistory:
+        """Returns the history after a check that found no foreign write."""
+        return replace(self, is_restored=False, resumed_ms=0, resumed_until_ms=0)
+
+    def needs_lookup(self, target: RemoteObject) -> bool:
         """Returns whether the target's listing entry could be that of a foreign write."""
-        if self.is_protected(target):
-            return True
-        return after_interruption and (self.is_restored or target.modified_unix_ms > self.accepted_ms)
+        return self.is_protected(target) or self.is_restored or target.modified_unix_ms > self.accepted_ms
 
     def is_protected(self, target: RemoteObject) -> bool:
         return self.protected_from_ms <= target.modified_unix_ms <= self.protected_until_ms
@@ -66,16 +80,17 @@ class TargetHistory:
 
         `target` has the metadata of a HEAD response and the time of a listing, and it differs from `source`.
         """
-        if source is None and self.is_restored and self.deletes:
+        is_earlier = target.modified_unix_ms <= self.resumed_ms
+        if source is None and self.is_restored and self.deletes and is_earlier:
             return DifferenceKind.CREATED_THERE  # the restore may have lacked it, or failed to read it
         if (copied_ms := read_mark(target)) is None:
             is_recent = target.modified_unix_ms > self.accepted_ms or self.is_protected(target)
             is_unmarked_copy = MARK not in target.headers.user and bool(read_source_etag(target))
             is_foreign = is_recent and not (self.has_unmarked_copies and is_unmarked_copy)
-        elif self.is_restored:
+        elif self.is_restored and is_earlier:
             is_foreign = source is not None and copied_ms > source.modified_unix_ms
         else:
-            is_foreign = copied_ms > self.copied_until_ms
+            is_foreign = copied_ms > (self.resumed_until_ms if is_earlier else self.copied_until_ms)
         if not is_foreign:
             return None
         if source is None:

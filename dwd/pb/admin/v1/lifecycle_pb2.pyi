@@ -105,21 +105,25 @@ class SetStorageClassRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     PROFILE_FIELD_NUMBER: _builtins.int
     DEPOT_FIELD_NUMBER: _builtins.int
+    REMOTE_CLASS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     profile: _builtins.str
     """The profile for the class. Empty means the default of the class."""
     depot: _builtins.str
     """The remote tier that stores the blocks, as REMOTE/BUCKET/PREFIX. Use instead of `profile`."""
+    remote_class: _builtins.str
+    """The remote's storage class for the tier's new blocks. Empty keeps the current one."""
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         profile: _builtins.str = ...,
         depot: _builtins.str = ...,
+        remote_class: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["depot", b"depot", "name", b"name", "profile", b"profile"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["depot", b"depot", "name", b"name", "profile", b"profile", "remote_class", b"remote_class"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -44,7 +44,7 @@ class SetRemoteRequest(_message.Message):
     authority: _builtins.bytes
     """CA certificates in PEM format, to use instead of the system's trusted CAs. If it is absent, the current ones stay."""
     source: _builtins.str
-    """The source of the credentials: "stored", or the "environment" or "profile" of each node."""
+    """The source of the credentials: "stored", or the "environment", "profile" or "role" of each node."""
     profile: _builtins.str
     access_key: _builtins.str
     secret_key: _builtins.str
@@ -109,7 +109,7 @@ class RemoteInfo(_message.Message):
     """True if the remote's features were probed. This happens when a mirror, storage class or backup first writes to it."""
     @_builtins.property
     def supports(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The supported features: any of "if-match", "if-match-unquoted", "if-none-match", "object-lock" and "tags"."""
+        """Any of "content-md5", "if-match", "if-match-unquoted", "if-none-match", "object-lock" and "tags"."""
 
     def __init__(
         self,
@@ -324,6 +324,7 @@ class MirrorInfo(_message.Message):
     CHECKED_UNIX_MS_FIELD_NUMBER: _builtins.int
     FOREIGN_WRITES_FIELD_NUMBER: _builtins.int
     job: _builtins.str
+    """Empty for a restored mirror that was not started yet."""
     state: _builtins.str
     """The state of the job, such as "running" or "paused"."""
     source: _builtins.str
@@ -350,7 +351,7 @@ class MirrorInfo(_message.Message):
     checked_unix_ms: _builtins.int
     """When the last complete comparison with the target began."""
     foreign_writes: _builtins.int
-    """The number of objects that others changed in the target, for which the mirror paused."""
+    """The number of keys that are held back, because others changed them in the target."""
     def __init__(
         self,
         *,
@@ -447,8 +448,8 @@ class TransferDifference(_message.Message):
     version: _builtins.str
     """The S3 version ID. Empty if the job copies only current objects."""
     state: _builtins.str
-    """One of missing, differs, newer (in the target) or extra (only in the target). For a mirror that has paused for
-    foreign writes, also created_there, overwritten_there, deleted_there or changed_both.
+    """One of missing, differs, newer (in the target) or extra (only in the target). For an active mirror,
+    also created_there, overwritten_there, deleted_there or changed_both.
     """
     reason: _builtins.str
     """Empty if the state says all that is known."""

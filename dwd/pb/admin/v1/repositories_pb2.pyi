@@ -29,6 +29,7 @@ class AddRepositoryRequest(_message.Message):
     LOCK_DAYS_FIELD_NUMBER: _builtins.int
     IDENTITY_FIELD_NUMBER: _builtins.int
     TAKE_OVER_FIELD_NUMBER: _builtins.int
+    REMOTE_CLASS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     location: _builtins.str
     """The location, as /a/directory or REMOTE:bucket/prefix."""
@@ -38,6 +39,8 @@ class AddRepositoryRequest(_message.Message):
     """The content of an identity file. It is used once and is not stored."""
     take_over: _builtins.bool
     """If true, this cluster writes to the attached repository from now on. Otherwise the repository is read-only."""
+    remote_class: _builtins.str
+    """The remote's storage class for the files with object data. Empty means its default."""
     @_builtins.property
     def recipients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -54,10 +57,11 @@ class AddRepositoryRequest(_message.Message):
         lock_days: _builtins.int = ...,
         identity: _builtins.str = ...,
         take_over: _builtins.bool = ...,
+        remote_class: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["escrows", b"escrows", "identity", b"identity", "location", b"location", "lock_days", b"lock_days", "name", b"name", "recipients", b"recipients", "take_over", b"take_over"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["escrows", b"escrows", "identity", b"identity", "location", b"location", "lock_days", b"lock_days", "name", b"name", "recipients", b"recipients", "remote_class", b"remote_class", "take_over", b"take_over"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -274,12 +274,14 @@ class _KeySourceEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_KeySource.V
     KEY_SOURCE_STORED: _KeySource.ValueType  # 0
     KEY_SOURCE_ENVIRONMENT: _KeySource.ValueType  # 1
     KEY_SOURCE_PROFILE: _KeySource.ValueType  # 2
+    KEY_SOURCE_ROLE: _KeySource.ValueType  # 3
 
 class KeySource(_KeySource, metaclass=_KeySourceEnumTypeWrapper): ...
 
 KEY_SOURCE_STORED: KeySource.ValueType  # 0
 KEY_SOURCE_ENVIRONMENT: KeySource.ValueType  # 1
 KEY_SOURCE_PROFILE: KeySource.ValueType  # 2
+KEY_SOURCE_ROLE: KeySource.ValueType  # 3
 Global___KeySource: _TypeAlias = KeySource  # noqa: Y015
 
 class _AuthorityState:

@@ -35,7 +35,14 @@ async def tiered(tmp_path: Path) -> AsyncIterator[TierNode]:
 
 def context(at: TierNode, clock: SystemClock) -> Any:
     dr = SimpleNamespace(meta=at.node.meta, records=partial(Records, meta=at.node.meta, ring=at.node.ring, clock=clock))
-    return SimpleNamespace(meta=at.node.meta, clock=clock, depots=at.depots, components={dr_context: dr}, deadline=soon)
+    return SimpleNamespace(
+        meta=at.node.meta,
+        clock=clock,
+        depots=at.depots,
+        remotes=at.depots._remotes,
+        components={dr_context: dr},
+        deadline=soon,
+    )
 
 
 @pytest.mark.usefixtures("no_trash")

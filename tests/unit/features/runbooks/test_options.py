@@ -19,6 +19,7 @@ REFUSING_CODE = {
     "Layouts/ApplyLayout": "api/admin/layouts.py",
     "authority.rotate": "node/identity/authority_job.py",
     "backup.restore": "features/backup/restore/**/*.py",
+    "bucket.import": "objects/transfer/foreign_import.py",
     "bucket.undo": "features/undo/**/*.py",
     "cluster.verify": "blocks/healing/verify_job.py",
     "device.drain": "cluster/decommission/device_drain.py",

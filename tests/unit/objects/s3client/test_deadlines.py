@@ -10,8 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from dwd.base.errors import NotFound, Unavailable
-from dwd.objects.s3client import executor, reader
+from dwd.objects.s3client import executor
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core import retry_policy
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials
@@ -59,8 +60,7 @@ async def trickling(at_once: bytes, slowly: bytes = b" " * 20_000, seconds: floa
 
 @pytest.fixture(autouse=True)
 def _one_try(monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in (executor, reader):
-        monkeypatch.setattr(module, "TRIES_MAX", 1)
+    monkeypatch.setattr(retry_policy, "TRIES_MAX", 1)
 
 
 @pytest.mark.parametrize(

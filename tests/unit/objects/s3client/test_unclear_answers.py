@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
-from unittest.mock import AsyncMock
 
 import pytest
 
@@ -18,10 +17,9 @@ from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core import paging
-from dwd.objects.transfer.core.progress import SweepProgress
-from dwd.objects.transfer.mirror_job import prune_target
 from tests.contract.remote_bucket_contract import Given, code_of, listed
 from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.mirror_site import prune
 from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
 from tests.support.fakes.two_sides import TwoSides, fill
 from tests.support.s3.responses import PARTS, a_page, an_object
@@ -101,5 +99,5 @@ async def test_mirror_names_an_object_that_the_server_does_not_delete() -> None:
     await fill(source, {"a": b"1"})
     kept = Scripted(body=b"<DeleteResult><Error><Key>k</Key><Code>AccessDenied</Code></Error></DeleteResult>")
     async with scripted([a_page("k"), kept, a_page()]) as (bucket, _):
-        tally = await prune_target(source, bucket, SweepProgress(), prefix="", alive=AsyncMock())
+        tally = await prune(source, bucket)
     assert (tally.deleted, [one.key for one in tally.troubles]) == (0, ["k"])

@@ -17,7 +17,6 @@ from dwd.objects.transfer import size_estimate
 from dwd.objects.transfer.core.comparison import MODIFIED
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.import_job import ImportKind
-from dwd.objects.transfer.mirror_job import prune_target
 from dwd.objects.transfer.sweep import TRIES, Sweep
 from dwd.objects.values import SOURCE_ETAG, CopySource, ObjectHeaders
 from dwd.runtime.pacing import TokenBucket
@@ -25,6 +24,7 @@ from tests.contract.remote_bucket_contract import PART_BYTES, STRANGE_KEYS, Give
 from tests.support.fakes.gateway import ALICE
 from tests.support.fakes.in_flight import InFlight
 from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.mirror_site import prune
 from tests.support.fakes.solo_job import SoloJob, carry_out
 from tests.support.fakes.two_sides import TwoSides, fill, held, put_in_parts
 
@@ -434,7 +434,7 @@ async def test_mirror_keeps_a_key_that_the_source_cannot_look_up_and_deletes_the
     await fill(sides.far, {"z": b""})
     await fill(sides.near, {"damaged": b"", "gone": b"", "z": b""})
     sides.far.find = AsyncMock(side_effect=[Busy("remote.slow_down", "503"), None])
-    tally = await prune_target(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
+    tally = await prune(sides.far, sides.near)
     assert (set(await held(sides.near)), tally.troubles[0].key) == ({"damaged", "z"}, "damaged")
 
 

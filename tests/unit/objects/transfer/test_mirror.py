@@ -14,9 +14,9 @@ from structlog.testing import capture_logs
 from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied, Unavailable
 from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.transfer.core.progress import MirrorStatus, OpenUpload, SweepProgress, decode_status, encode_status
-from dwd.objects.transfer.mirror_job import MirrorKind
 from tests.support.fakes.cloud import FAULTS, serve_cloud
 from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.mirror_site import create_kind
 from tests.support.fakes.solo_job import SoloJob
 from tests.support.fakes.two_sides import TwoSides, fill, held
 
@@ -41,14 +41,14 @@ async def follow(sides: TwoSides, looks: int, between: Callable[[int], Awaitable
     """A mirror that looked so often; `between` is awaited after each look."""
     clock = sides.clock
     assert isinstance(clock, ManualClock)
-    kind, arguments = MirrorKind(sides), {**ARGUMENTS, **more}
+    kind, arguments = create_kind(sides), {**ARGUMENTS, **more}
     job = SoloJob(await kind.plan(arguments, force=False), arguments)
     seen = 0
 
     async def wait(seconds: float) -> None:
         nonlocal seen
         following = decode_status(job.cursor)
-        if clock.unix_ms() - following.began_ms < 1_000:
+        if following.next_ms and clock.unix_ms() - following.began_ms < 1_000:
             seen += 1
             await between(seen)
             if seen == looks:
@@ -88,7 +88,7 @@ async def test_mirror_goes_the_other_way_too(sides: TwoSides) -> None:
 
 async def test_nothing_is_deleted_while_the_source_is_empty(sides: TwoSides) -> None:
     await fill(sides.near, {"a": b"1"})
-    kind, arguments = MirrorKind(sides), {**ARGUMENTS, "delete": "yes"}
+    kind, arguments = create_kind(sides), {**ARGUMENTS, "delete": "yes"}
     job = SoloJob(await kind.plan(arguments, force=False), arguments)
     job.wait = stop  # type: ignore[method-assign]
     with pytest.raises(Unavailable, match="the source is empty"):
@@ -114,7 +114,7 @@ async def test_lag_grows_while_something_cannot_be_copied(sides: TwoSides) -> No
 
 
 async def test_mirror_waits_whatever_is_wrong(sides: TwoSides) -> None:
-    kind = MirrorKind(sides)
+    kind = create_kind(sides)
     job = SoloJob(await kind.plan(ARGUMENTS, force=False), ARGUMENTS)
 
     async def gone(_between: object) -> None:
@@ -130,7 +130,7 @@ async def test_mirror_waits_whatever_is_wrong(sides: TwoSides) -> None:
 )
 async def test_mirror_ends_though_its_remote_is_gone(sides: TwoSides, gone: DwError) -> None:
     arguments = {**ARGUMENTS, "outward": "yes"}
-    kind = MirrorKind(sides)
+    kind = create_kind(sides)
     plan = await kind.plan(arguments, force=False)
     uploads = [OpenUpload(key=key, etag="e", upload=await sides.far.begin_upload(key), part_bytes=1) for key in "ab"]
     cursor = encode_status(MirrorStatus(tally=SweepProgress().with_uploads(uploads)))
@@ -150,7 +150,7 @@ async def test_mirror_ends_though_its_remote_is_gone(sides: TwoSides, gone: DwEr
 @pytest.mark.parametrize("wrong", [{"every": "5"}, {"every": "soon"}, {"delete": "maybe"}, {"replace": "all"}])
 async def test_wrong_arguments_are_refused(sides: TwoSides, wrong: dict[str, str]) -> None:
     with pytest.raises(InvalidArgument):
-        await MirrorKind(sides).plan({**ARGUMENTS, **wrong}, force=False)
+        await create_kind(sides).plan({**ARGUMENTS, **wrong}, force=False)
 
 
 def test_cursor_comes_back() -> None:
@@ -176,7 +176,8 @@ async def test_source_counts_as_empty_when_only_a_probe_is_there(sides: TwoSides
 @pytest.mark.parametrize("conditions", [True, False])
 async def test_outward_mirror_catches_up_when_requests_fail_or_arrive_late(sides, monkeypatch, conditions) -> None:
     async def run_pass() -> None:
-        job = SoloJob(plan, arguments)
+        job = SoloJob(plan, arguments, cursor=jobs[-1].cursor if jobs else b"")
+        jobs.append(job)
 
         async def stop_after_the_pass(_seconds: float) -> None:
             if job.cursor and decode_status(job.cursor).next_ms:
@@ -186,8 +187,10 @@ async def test_outward_mirror_catches_up_when_requests_fail_or_arrive_late(sides
         with suppress(Stopped):
             await kind.run(job)
 
-    rng, arguments, kind = random.Random(1), {**ARGUMENTS, "outward": "yes", "delete": "yes"}, MirrorKind(sides)
-    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    jobs: list[SoloJob] = []
+    rng, arguments, kind = random.Random(1), {**ARGUMENTS, "outward": "yes", "delete": "yes"}, create_kind(sides)
+    monkeypatch.setattr("dwd.objects.s3client.core.retry_policy.TRIES_MAX", 2)
+    monkeypatch.setattr("dwd.objects.s3client.bucket.DATE_SECONDS", 0)
     async with serve_cloud(monkeypatch, conditions=conditions, versioned=True) as cloud:
         sides.far = cloud.bucket
         plan = await kind.plan(arguments, force=False)
@@ -199,6 +202,7 @@ async def test_outward_mirror_catches_up_when_requests_fail_or_arrive_late(sides
                 await run_pass()
         cloud.fault = lambda *_: None
         assert cloud.late
+        cloud.unix_ms *= 2
         cloud.deliver()
         await run_pass()
         mirrored = {key: version.data for key, version in cloud.current().items() if not is_probe(key)}

@@ -17,12 +17,12 @@ from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
 from dwd.objects.transfer import mirror_neighbors
 from dwd.objects.transfer.copier import Copier
-from dwd.objects.transfer.core.progress import SweepProgress
-from dwd.objects.transfer.mirror_job import MirrorKind, prune_target, read_spec
+from dwd.objects.transfer.mirror_job import MirrorKind
+from dwd.objects.transfer.mirror_spec import read_spec
 from dwd.objects.transfer.reservations import Reservation, is_same_server
 from dwd.objects.transfer.target_guard import TargetGuard
 from tests.support.fakes.manual_clock import ManualClock
-from tests.support.fakes.mirror_site import MirrorSite
+from tests.support.fakes.mirror_site import MirrorSite, prune
 from tests.support.fakes.two_sides import TwoSides, fill, held
 
 ARGUMENTS = {"remote": "aws", "there": "src", "here": "dst", "every": "600", "outward": "yes", "delete": "yes"}
@@ -46,12 +46,6 @@ def build_guard(sides, reservations, remotes=None):
     return TargetGuard(view=view, places=sides, remotes=remotes, list_reservations=list_reservations)
 
 
-async def prune(sides, target):
-    async def alive(): ...
-
-    return await prune_target(sides.near, target, SweepProgress(), prefix="", alive=alive)
-
-
 async def test_listing_jumps_over_reserved_keys(sides):
     whole, listed = sides.far.pages, []
 
@@ -71,15 +65,16 @@ async def test_keys_that_are_reserved_during_a_pass_are_not_deleted(sides):
     reservations = []
     target = await build_guard(sides, reservations).protect(read_spec(ARGUMENTS), 1, sides.far)
     reservations.append(PACKS)
-    assert (await prune(sides, target)).deleted == 3
+    assert (await prune(sides.near, target)).deleted == 3
     assert await held(sides.far) == {"a": b"1"} | FILES
 
 
-async def test_tags_that_the_server_drops_are_still_set(sides):
-    sides.far.ensure_tags = AsyncMock()
+async def test_tags_are_set_only_on_keys_that_are_not_reserved(sides):
     target = await build_guard(sides, [PACKS]).protect(read_spec(ARGUMENTS), 1, sides.far)
-    await target.ensure_tags("a", {"team": "red"}, etag="1")
-    sides.far.ensure_tags.assert_awaited_once_with("a", {"team": "red"}, etag="1")
+    await target.set_tags("a", {"team": "red"})
+    assert (await sides.far.find("a")).headers.tags == {"team": "red"}
+    with pytest.raises(Conflict, match="vault"):
+        await target.set_tags("repo/packs/0001", {"team": "red"})
 
 
 async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
@@ -208,7 +203,7 @@ class TwoAddresses:
     async def run_later_mirror(self):
         target = await self.guard.protect(read_spec(ARGUMENTS), 2, self.sides.far)
         await fill(target, {"a": b"1"})
-        return await prune(self.sides, target)
+        return await prune(self.sides.near, target)
 
 
 @pytest.mark.parametrize("is_same", [True, False])
@@ -256,7 +251,7 @@ async def test_deletions_wait_if_no_test_can_be_written(monkeypatch):
     two = await TwoAddresses().open(monkeypatch, is_same=True)
     await two.keep("old")
     two.sides.far.put = two.sides.far.begin_upload = AsyncMock(side_effect=PermissionDenied("remote.denied", "denied"))
-    tally = await prune(two.sides, await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far))
+    tally = await prune(two.sides.near, await two.guard.protect(read_spec(ARGUMENTS), 2, two.sides.far))
     assert (tally.deleted, tally.trouble_count) == (0, 1)
 
 
@@ -273,7 +268,7 @@ async def test_no_probe_is_written_that_the_other_key_may_not_list(monkeypatch, 
 
     two.alias.pages = list_exact_prefix
     far.put, far.begin_upload = AsyncMock(wraps=far.put), AsyncMock(wraps=far.begin_upload)
-    tally = await prune(two.sides, await two.guard.protect(read_spec(ARGUMENTS), 2, far))
+    tally = await prune(two.sides.near, await two.guard.protect(read_spec(ARGUMENTS), 2, far))
     assert (far.put.await_count, far.begin_upload.await_count) == (0, 0)
     assert (tally.deleted, tally.trouble_count) == (0, 1)
 
@@ -373,7 +368,7 @@ async def test_disturbed_test_object_is_no_proof_of_another_server(monkeypatch, 
     async def disturb_and_list(**options):
         await asyncio.sleep(0.01)
         if disturbance == "a mirror that deletes":
-            await prune(two.sides, far)
+            await prune(two.sides.near, far)
         elif disturbance == "a client that deletes":
             await far.delete([entry async for page in far.pages() for entry in page])
         async for page in far.pages(**options):
@@ -517,12 +512,14 @@ async def test_later_mirror_pauses_and_alerts_in_the_pass_that_reveals_the_overl
     spec = read_spec(ARGUMENTS | {"remote": "alias", "here": "other"})
     earlier = [SimpleNamespace(job=SimpleNamespace(job=0), spec=spec)]
     monkeypatch.setattr(mirror_neighbors, "list_mirrors", lambda _: earlier)
-    site.kind = MirrorKind(site.sides, build_guard(site.sides, []), site.records)
+    site.kind = MirrorKind(site.sides, site.records, build_guard(site.sides, []))
     if first_writer == "earlier":
         await site.write(site.target, {"theirs": b"1"})
 
     def count_alerts():
-        return {gauge.name: value for gauge, value, _ in mirror_gauges([site.status()])}[MIRROR_FOREIGN_WRITES.name]
+        return {gauge.name: value for gauge, value, _ in mirror_gauges([site.status()], site.clock.unix_ms())}[
+            MIRROR_FOREIGN_WRITES.name
+        ]
 
     for _ in range(2):
         site.restart()

@@ -10,12 +10,10 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, PermissionDenied
 from dwd.base.ids import JobId
 from dwd.meta.core.control.state import TEXT_CHARACTERS_MAX
 from dwd.objects.transfer import differences, lookup
-from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.import_job import ImportKind
-from dwd.objects.transfer.mirror_job import prune_target
 from tests.support.fakes.cloud import serve_cloud
 from tests.support.fakes.manual_clock import ManualClock
-from tests.support.fakes.mirror_site import PAIR, list_all
+from tests.support.fakes.mirror_site import PAIR, list_all, prune
 from tests.support.fakes.solo_job import SoloJob, carry_out
 from tests.support.fakes.two_sides import TwoSides, fill, held
 
@@ -65,7 +63,7 @@ async def test_damaged_page_token_is_refused(sides, token) -> None:
 
 @pytest.mark.parametrize("fault", ["status 500", "status 403", "other bytes", "fewer bytes"])
 async def test_good_copy_stays_when_its_replacement_is_damaged(sides, monkeypatch, fault) -> None:
-    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    monkeypatch.setattr("dwd.objects.s3client.core.retry_policy.TRIES_MAX", 2)
     await fill(sides.near, {"k": b"good"})
     async with serve_cloud(monkeypatch) as cloud:
         sides.far, read = cloud.bucket, cloud._read
@@ -147,5 +145,5 @@ async def test_mirror_deletes_past_a_key_whose_lookup_fails_outside_the_listing(
 
     monkeypatch.setattr(lookup, "_merge_listing", AsyncMock(return_value=b""))  # as with a listing in another order
     monkeypatch.setattr(sides.far, "find", find_unless_damaged)
-    tally = await prune_target(sides.far, sides.near, decode(b""), prefix="", alive=AsyncMock())
+    tally = await prune(sides.far, sides.near)
     assert (await held(sides.near), tally.failed) == ({"damaged": b"good"}, 1)

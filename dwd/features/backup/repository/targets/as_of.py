@@ -83,9 +83,9 @@ def join_as_of(location: str, unix_ms: int) -> str:
     return f"{split_as_of(location)[0]}{AS_OF}{format_instant(unix_ms)}"
 
 
-def make_s3_target(bucket: HttpBucket, prefix: str, as_of_unix_ms: int | None) -> Target:
+def make_s3_target(bucket: HttpBucket, prefix: str, as_of_unix_ms: int | None, pack_class: str = "") -> Target:
     """Returns the present state of the prefix, or its state at the given time."""
-    present = S3Target(bucket, prefix)
+    present = S3Target(bucket, prefix, pack_class)
     return present if as_of_unix_ms is None else AsOfTarget(present, as_of_unix_ms)
 
 

@@ -84,12 +84,15 @@ async def finish_interrupted_writes(target: Target) -> list[int]:
 class S3Target:
     """A `Target` that stores a repository's files as objects under a key prefix in an S3 bucket."""
 
-    def __init__(self, bucket: HttpBucket, prefix: str) -> None:
-        self._bucket = bucket
+    def __init__(self, bucket: HttpBucket, prefix: str, pack_class: str = "") -> None:
+        """Only packs get the storage class `pack_class`. Cold classes bill small or short-lived files extra."""
+        self._bucket, self._pack_class = bucket, pack_class
         self._prefix = f"{prefix.strip('/')}/".lstrip("/")
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
         bucket, body, scratch = self._bucket, _Pieces(pieces), f"{self._prefix}partial/"
+        if self._pack_class and path.startswith("packs/"):
+            bucket = bucket.with_storage_class(self._pack_class)
 
         async def put_atomically(key: str) -> bool:
             if supported := Feature.IF_NONE_MATCH in await bucket.detect_features(scratch):

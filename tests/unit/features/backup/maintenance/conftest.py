@@ -136,7 +136,7 @@ async def keep(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
 @pytest.fixture
 async def cloud(keep, monkeypatch, request):
     """Moves the repository to the cloud. The parameter says whether that has conditional writes."""
-    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    monkeypatch.setattr("dwd.objects.s3client.core.retry_policy.TRIES_MAX", 2)
     async with serve_cloud(monkeypatch, conditions=getattr(request, "param", False), versioned=True) as served:
         await policies(keep.parts).remove("p")
         await keep.call("RemoveRepository")

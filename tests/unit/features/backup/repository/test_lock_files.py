@@ -20,7 +20,7 @@ PATH = "manifests/0000000001"
 
 @pytest.fixture
 async def cloud(monkeypatch):
-    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    monkeypatch.setattr("dwd.objects.s3client.core.retry_policy.TRIES_MAX", 2)
     async with serve_cloud(monkeypatch, conditions=False) as served:
         await served.bucket.detect_features("")
         served.requests.clear()

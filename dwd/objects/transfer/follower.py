@@ -1,0 +1,306 @@
+"""Runs one mirror: it follows the source's change feed, retries failed keys, and checks both sides when that is due.
+
+A check is a sweep over all keys. The first one fills the target. Another server has no feed, so a mirror into this
+cluster finds changes only by checks. A thorough check also compares the headers and tags of every object.
+
+Invariants:
+* `in_step_ms` advances only while no key is pending, and no change can have been missed. So the lag is never too low.
+* A pending key is saved together with the feed positions that have passed it, and before the sweep's cursor does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from dataclasses import replace
+
+from dwd.base import backoff
+from dwd.base.errors import Conflict
+from dwd.base.ids import job_name
+from dwd.base.units import DAY_SECONDS, counted
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.s3protocol.dates import iso_date
+from dwd.objects.transfer.bucket_pair import BucketOpener
+from dwd.objects.transfer.change_feed import TRUNCATED, ChangeFeed
+from dwd.objects.transfer.core.backlog import Backlog, Cause
+from dwd.objects.transfer.core.comparison import Scrutiny
+from dwd.objects.transfer.core.progress import SweepProgress, decode_status, encode_status
+from dwd.objects.transfer.core.target_history import TargetHistory
+from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
+from dwd.objects.transfer.mirror_spec import MirrorSpec
+from dwd.objects.transfer.mirror_sweep import MirrorSweep
+from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
+
+POLL_SECONDS = 1.0
+REST_SECONDS = 20.0
+"""The longest wait between progress reports. A job that does not report for a long time is reassigned."""
+REPORT_MS = 4_000
+"""How often an idle mirror reports that it is still in sync. Its lease is renewed as often."""
+SAVE_MS = 30_000
+"""How long advanced feed positions may stay unsaved. The next runner reads those changes again."""
+ROUNDS_MAX = 10
+"""How many pages of the feed are followed before a check gets its turn."""
+RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 5.0, 600.0
+RECHECK_MS_MIN, RECHECK_FACTOR = 3_600_000, 10
+"""Failures that do not fit into the backlog are retried by a check: after an hour, or ten times a check's duration."""
+THOROUGH_MS = 7 * DAY_SECONDS * 1_000
+"""How often a mirror into this cluster compares all tags. No listing shows that they have changed."""
+KEYS_NAMED = 3
+
+
+class Follower:
+    """Runs a mirror until an error occurs. It is the `Ledger` of its sweeps."""
+
+    def __init__(
+        self,
+        job: RunningJob,
+        spec: MirrorSpec,
+        saved: Findings,
+        *,
+        places: BucketOpener,
+        records: MirrorRecords,
+        open_sides: Callable[[], Awaitable[tuple[RemoteBucket, RemoteBucket]]],
+    ) -> None:
+        self._job, self._spec, self._places, self._records, self._open_sides = job, spec, places, records, open_sides
+        self._feed = places.open_feed(spec.between) if spec.outward else None
+        self._rate = places.rate(spec.between.rate)
+        self._status = decode_status(job.cursor)
+        self._saved = self._state = saved
+        self._backlog = Backlog(saved.pending, saved.unlisted)
+        self._seen: set[str] = set()
+        """The listed keys of the backlog that the running check has confirmed."""
+        self._saved_ms = self._reported_ms = self._retry_ms = 0
+        self._retry_seconds = 0.0
+
+    async def check_soon(self) -> None:
+        """Requests a check of all keys. A running check has passed some already, so another one follows it."""
+        self._request_check()
+        await self._save()
+
+    async def run(self) -> None:
+        if self._feed is not None:
+            await self._require_positions(self._feed)
+        while True:
+            await self._follow()
+            if self._state.wants_check or self._status.next_ms <= self._now():
+                await self._check()
+            seconds_left = (self._status.next_ms - self._now()) / 1_000
+            if seconds_left > 0 and not self._state.wants_check:
+                await self._report_wait()
+                await self._job.wait(min(seconds_left, POLL_SECONDS if self._feed else REST_SECONDS))
+
+    async def load_history(self) -> TargetHistory:
+        if (history := await self._records.find_history(self._spec)) is None:  # release 1.5 cancelled a twin
+            history = await self._records.accept_target(self._spec, self._job.id, (await self._open_sides())[1])
+        return history.as_of(self._status.in_step_ms, outward=self._spec.outward)
+
+    async def announce_copies(self, objects: Sequence[RemoteObject]) -> None:
+        newest_ms = max(entry.modified_unix_ms for entry in objects)
+        await self._records.update_history(
+            self._spec, lambda old: replace(old, copied_until_ms=max(old.copied_until_ms, newest_ms)), self._job.fence
+        )
+
+    def choose_scrutiny(self, source: RemoteObject, target: RemoteObject) -> Scrutiny:
+        state = self._state
+        if state.is_thorough:
+            return Scrutiny.METADATA
+        if not self._spec.outward:
+            return Scrutiny.METADATA if source.modified_unix_ms > state.remote_ms else Scrutiny.CONTENT
+        is_untouched = target.modified_unix_ms <= state.remote_ms and source.modified_unix_ms < state.checked_ms
+        return Scrutiny.SIZE if is_untouched else Scrutiny.CONTENT
+
+    def add_pending(self, key: str, cause: Cause, why: str = "") -> None:
+        if self._backlog.add(key, cause, why):
+            self._seen.add(key)
+        elif self._state.is_thorough:
+            self._state = replace(self._state, has_gap=True)
+
+    def encode_cursor(self, tally: SweepProgress) -> bytes:
+        return encode_status(replace(self._status, tally=tally))
+
+    async def finish_page(self, sweep: MirrorSweep) -> None:
+        await self._save()
+        await self._follow(sweep)
+
+    async def _require_positions(self, feed: ChangeFeed) -> None:
+        """Starts at the feed's end if there are no positions, or if a shard has been recovered to an earlier state."""
+        end, known = await feed.find_end(), self._state.positions
+        if not known or any(index < known.get(group, 0) for group, index in end.items()):
+            self._state = replace(self._state, positions=dict(end), has_gap=True)
+            self._request_check()
+
+    def _request_check(self) -> None:
+        self._state = replace(self._state, wants_check=bool(self._status.began_ms))
+
+    async def _follow(self, sweep: MirrorSweep | None = None) -> None:
+        """Copies the changed keys, and retries the failed ones. `sweep` is that of the running check, if any."""
+        if self._feed is None:
+            return
+        had_foreign = bool(self._backlog.list_keys(Cause.FOREIGN))
+        if self._now() >= self._retry_ms and (failed := self._backlog.list_keys(Cause.FAILED)):
+            self._retry_seconds = backoff.double_pause(self._retry_seconds, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+            await self._sync_keys(failed, sweep)
+            self._retry_ms = self._now() + int(self._retry_seconds * 1_000)
+        caught_up_ms = await self._read_feed(self._feed, sweep)
+        if not self._backlog.list_keys(Cause.FAILED):
+            self._retry_seconds, self._retry_ms = 0.0, self._now() + int(RETRY_SECONDS_MIN * 1_000)
+        if had_foreign and not self._backlog.list_keys(Cause.FOREIGN):
+            self._request_check()  # it finds what was not listed, and refills what was deleted
+        await self._save()
+        if caught_up_ms and not (self._state.has_gap or self._state.is_thorough or self._backlog.count(*Cause)):
+            self._status = replace(self._status, in_step_ms=caught_up_ms)
+
+    async def _read_feed(self, feed: ChangeFeed, sweep: MirrorSweep | None) -> int:
+        """Returns the time up to which all changes were read, or 0 if more remain."""
+        for _ in range(ROUNDS_MAX):
+            asked_ms = self._now()
+            try:
+                changed = await feed.read(self._state.positions)
+            except Conflict as error:
+                if error.code != TRUNCATED:
+                    raise
+                self._state = replace(self._state, positions=dict(await feed.find_end()), has_gap=True)
+                self._request_check()
+                return 0
+            await self._sync_keys(changed.keys, sweep)
+            self._state = replace(self._state, positions=dict(changed.positions))
+            if not changed.has_more:
+                return asked_ms
+        return 0
+
+    async def _sync_keys(self, keys: Collection[str], sweep: MirrorSweep | None, *, refills: bool = True) -> None:
+        if not keys:
+            return
+        used, unlisted = sweep or await self._create_sweep(), self._backlog.unlisted.total()
+        for key in keys:
+            self._backlog.remove(key)
+            self._seen.discard(key)
+        await used.sync_keys(keys, refills=refills)
+        if self._backlog.unlisted.total() > unlisted:
+            self._state = replace(self._state, has_gap=True)
+            if self._status.next_ms and self._backlog.unlisted[Cause.FAILED]:
+                self._status = replace(self._status, next_ms=min(self._status.next_ms, self._now() + RECHECK_MS_MIN))
+        self._status, self._reported_ms = replace(self._status, tally=used.tally), 0
+
+    async def _check(self) -> None:
+        """Runs or resumes a check, and schedules the next."""
+        if self._status.next_ms or not self._status.began_ms:
+            await self._begin_check()
+        if self._spec.versions:
+            await self._sweep_versions()
+        else:
+            await self._sweep_objects(refills=False)
+            if self._backlog.count(Cause.DELETED) and not self._backlog.count(Cause.FOREIGN):
+                await self._begin_check()
+                await self._sweep_objects(refills=True)
+        if self._spec.outward and self._status.tally.changed:
+            _ = await self._open_sides()  # a mirror under another address shows only once the target has objects
+        await self._finish_check()
+        await self._follow()
+        self._reported_ms = 0
+
+    async def _begin_check(self) -> None:
+        state, status, now_ms = self._state, self._status, self._now()
+        if not self._spec.versions:
+            is_due = not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS
+            self._state = replace(
+                state,
+                is_thorough=state.is_thorough or state.has_gap or is_due,
+                has_gap=False,
+                began_remote_ms=await (await self._places.there(self._spec.between)).mark_time(
+                    self._spec.between.prefix
+                ),
+            )
+        self._state = replace(self._state, recounted=dict(self._backlog.unlisted), wants_check=False)
+        self._backlog.unlisted.clear()
+        self._seen.clear()
+        tally = status.tally.start_next_sweep() if status.began_ms else status.tally
+        self._status = replace(status, tally=tally, began_ms=now_ms, next_ms=0)
+        await self._job.report(cursor=encode_status(self._status), flush=True)  # before the record speaks of this check
+        await self._save(at_once=True)
+        if not self._spec.versions:
+            arguments = dict(self._job.arguments)
+            await self._records.update_history(
+                self._spec, lambda old: replace(old, arguments=arguments), self._job.fence
+            )
+
+    async def _sweep_objects(self, *, refills: bool) -> None:
+        sweep = await self._create_sweep()
+        sweep.refills = refills
+        _ = await sweep.run()
+        await self._sync_keys(self._backlog.listed.keys() - self._seen, sweep, refills=refills)
+        self._status = replace(self._status, tally=sweep.tally)
+
+    async def _sweep_versions(self) -> None:
+        _ = await self._open_sides()  # raises if the target overlaps that of another job
+        options = VersionOptions(prefix=self._spec.between.prefix, replaces_newer=True, deletes=self._spec.deletes)
+        sides = await self._places.open_versions(self._spec.between)
+        tally = await VersionSweep(
+            self._job, sides, self._status.tally, options, rate=self._rate, cursor=self.encode_cursor, is_mirror=True
+        ).run()
+        self._status = replace(self._status, tally=tally)
+        self._backlog.unlisted[Cause.FAILED] = tally.trouble_count
+
+    async def _finish_check(self) -> None:
+        state, status, backlog, now_ms = self._state, self._status, self._backlog, self._now()
+        next_ms = status.began_ms + self._spec.every_seconds * 1_000
+        if backlog.unlisted[Cause.FAILED]:
+            next_ms = min(next_ms, now_ms + max(RECHECK_MS_MIN, RECHECK_FACTOR * (now_ms - status.began_ms)))
+        elif state.has_gap and not backlog.unlisted.total():
+            next_ms = now_ms
+        self._state = replace(
+            state,
+            is_thorough=False,
+            thorough_ms=status.began_ms if state.is_thorough else state.thorough_ms,
+            remote_ms=state.remote_ms if backlog.unlisted.total() else state.began_remote_ms,
+            checked_ms=status.began_ms,
+            recounted={},
+        )
+        if not (self._spec.versions or backlog.count(Cause.FOREIGN)):
+            await self._records.update_history(self._spec, TargetHistory.without_doubts, self._job.fence)
+        await self._save(at_once=True)
+        is_in_step = not (backlog.count(*Cause) or state.has_gap)
+        in_step_ms = max(status.in_step_ms, status.began_ms if is_in_step else 0)
+        self._status = replace(status, in_step_ms=in_step_ms, next_ms=max(now_ms + 1, next_ms))
+
+    async def _create_sweep(self) -> MirrorSweep:
+        sides = await self._open_sides()
+        return MirrorSweep(self._job, sides, self._status.tally, self._spec, ledger=self, rate=self._rate)
+
+    async def _save(self, *, at_once: bool = False) -> None:
+        """Saves the state if the backlog has changed, and otherwise from time to time."""
+        backlog, recounted = self._backlog, self._state.recounted
+        failed, foreign = (
+            sum(max(backlog.count(cause), len(backlog.list_keys(cause)) + recounted.get(cause, 0)) for cause in causes)
+            for causes in ((Cause.FAILED,), (Cause.FOREIGN, Cause.DELETED))
+        )
+        is_foreign = backlog.count(Cause.FOREIGN) or recounted.get(Cause.FOREIGN)
+        state = self._state = replace(
+            self._state,
+            pending=tuple(backlog.listed[key] for key in sorted(backlog.listed)),
+            unlisted=dict(+backlog.unlisted),
+            failed=failed,
+            foreign=foreign if is_foreign else 0,
+            foreign_keys=tuple(backlog.list_keys(Cause.FOREIGN)[:KEYS_NAMED]),
+            overlap="",
+        )
+        is_urgent = at_once or replace(state, positions=self._saved.positions) != self._saved
+        if state != self._saved and (is_urgent or self._now() - self._saved_ms >= SAVE_MS):
+            await self._records.save_findings(state, self._job.fence)
+            self._saved, self._saved_ms = state, self._now()
+
+    async def _report_wait(self) -> None:
+        if self._now() - self._reported_ms < REPORT_MS:
+            return
+        status, self._reported_ms = self._status, self._now()
+        parts = [f"{'changes, and ' if self._feed else ''}the next check at {iso_date(status.next_ms)}"]
+        if failed := self._state.failed:
+            listed = (entry for entry in self._state.pending if entry.cause is Cause.FAILED)
+            first = next(listed, None) or next(iter(status.tally.troubles), None)
+            example = f", such as {first.key!r}: {first.why}" if first else ""
+            parts.append(f"{counted(failed, 'object', commas=True)} cannot be copied{example}")
+            parts.append(f"list them with `dwctl bucket compare {job_name(self._job.id)}`")
+        await self._job.report(blocker="; ".join(parts), cursor=encode_status(status))
+
+    def _now(self) -> int:
+        return self._places.clock.unix_ms()

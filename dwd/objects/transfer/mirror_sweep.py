@@ -1,0 +1,201 @@
+"""Makes keys of a mirror's target equal to their present state in the source: all of them, or some that changed.
+
+Invariants:
+* What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
+* A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
+  it was judged, as far as the server can check that.
+* A sweep deletes nothing while the source is empty, since that is usually a mistake.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from typing import Protocol
+
+from dwd.base.errors import DwError
+from dwd.meta.jobs.core.retries import is_outage
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.s3client.core.paging import LoopGuard
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.transfer.core.backlog import Cause
+from dwd.objects.transfer.core.comparison import Scrutiny
+from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
+from dwd.objects.transfer.core.progress import FailedObject, SweepProgress
+from dwd.objects.transfer.core.target_history import TargetHistory
+from dwd.objects.transfer.differences import Mismatch, ObjectComparison, Pair
+from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
+from dwd.objects.transfer.mirror_spec import MirrorSpec
+from dwd.objects.transfer.sweep import Sweep, empty_source_error
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.pacing import TokenBucket
+
+DELETED_AT_ONCE = 1_000
+
+
+class Ledger(Protocol):
+    """What a mirror remembers between sweeps."""
+
+    async def load_history(self) -> TargetHistory: ...
+
+    async def announce_copies(self, objects: Sequence[RemoteObject]) -> None:
+        """Records that the mirror may copy these source objects, before the first copy starts."""
+        ...
+
+    def choose_scrutiny(self, source: RemoteObject, target: RemoteObject) -> Scrutiny: ...
+
+    def add_pending(self, key: str, cause: Cause, why: str = "") -> None: ...
+
+    def encode_cursor(self, tally: SweepProgress) -> bytes: ...
+
+    async def finish_page(self, sweep: MirrorSweep) -> None:
+        """Saves the pending keys before the cursor passes them, and lets the mirror follow recent changes."""
+        ...
+
+
+class MirrorSweep(Sweep):
+    """A mirror's sweep. `refills` says whether `run` copies an object again whose copy others have deleted."""
+
+    marks_copies = True
+    refills = False
+
+    def __init__(
+        self,
+        job: RunningJob,
+        sides: tuple[RemoteBucket, RemoteBucket],
+        tally: SweepProgress,
+        spec: MirrorSpec,
+        *,
+        ledger: Ledger,
+        rate: TokenBucket | None,
+    ) -> None:
+        super().__init__(
+            job,
+            *sides,
+            tally,
+            prefix=spec.between.prefix,
+            replaces_newer=True,
+            rate=rate,
+            cursor=ledger.encode_cursor,
+            is_mirror=True,
+            needs_tags=spec.tags,
+        )
+        self._spec, self._ledger = spec, ledger
+
+    async def run(self) -> SweepProgress:
+        """Sweeps the source, and then the target if the mirror deletes. Raises SafetyRefused transfer.empty_source."""
+        _ = await super().run()
+        if self._spec.deletes:
+            await self.prune()
+        return self.tally
+
+    async def prune(self) -> None:
+        """Deletes the target's objects that the source lacks."""
+        after, guard, prefix = "", LoopGuard(), self._prefix
+        while page := await read_first_page(self._target, prefix=prefix, after=after):
+            guard.advance(page[-1].key)
+            in_source = await find_counterparts(self._source, page, prefix=prefix, after=after, omits_failed=True)
+            await self._prune_page([entry for entry in page if entry.key not in in_source])
+            after = page[-1].key
+
+    async def sync_keys(self, keys: Collection[str], *, refills: bool) -> None:
+        """Makes these keys equal in contents, headers and tags, or adds them to the backlog."""
+        pairs: list[Pair] = []
+
+        async def look_up(key: str) -> None:
+            try:
+                source = await self._source.find(key)
+                if source is not None or self._spec.deletes:
+                    pairs.append((source, await self._target.find(key)))
+            except DwError as error:
+                if is_outage(error):
+                    raise
+                await self._require_buckets_listable(key)
+                self._ledger.add_pending(key, Cause.FAILED, f"cannot look it up: {error.message}")
+
+        await self._window.run(sorted(keys), look_up)
+        own = await self._select_own(pairs, refills=refills, are_listed=False)
+        await self._announce_copies(own)
+        sent, _, failures = await self._copy_all([item for item in own if item.source is not None])
+        failures += await self._delete([item for item in own if item.source is None])
+        for failure in failures:
+            self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
+        self._count_copies(sent)
+
+    async def _select_own(self, pairs: Sequence[Pair], *, refills: bool, are_listed: bool = True) -> list[Mismatch]:
+        """Returns the differences that the mirror may remove, and holds the others back."""
+        if not pairs:
+            return []
+        comparison = ObjectComparison(
+            self._source,
+            self._target,
+            prefix=self._prefix,
+            deletes=self._spec.deletes,
+            history=await self._ledger.load_history(),
+            scrutinize=self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA,
+            compares_tags=self._spec.tags,
+            adopts=True,
+        )
+        own = []
+        for mismatch in await comparison.find_mismatches(pairs, are_listed=are_listed):
+            is_deleted = mismatch.kind is DifferenceKind.DELETED_THERE
+            if mismatch.kind not in FOREIGN or (is_deleted and refills):
+                own.append(mismatch)
+            else:
+                self._ledger.add_pending(mismatch.key, Cause.DELETED if is_deleted else Cause.FOREIGN)
+        return own
+
+    async def _announce_copies(self, due: Sequence[Mismatch]) -> None:
+        await self._job.report()  # raises if the lease ran out while this process was stopped
+        if objects := [item.source for item in due if item.source is not None]:
+            await self._ledger.announce_copies(objects)
+
+    async def _plan_copies(self, page: Sequence[RemoteObject]) -> list[Mismatch]:
+        listed = await self._find_in_target(page)
+        due = await self._select_own([(entry, listed.get(entry.key)) for entry in page], refills=self.refills)
+        if due:
+            await self._announce_copies(due)
+        return due
+
+    async def _finish_page(self, failures: Sequence[FailedObject]) -> None:
+        for failure in failures:
+            self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
+        await self._ledger.finish_page(self)
+        await self._report_page()
+
+    async def _prune_page(self, unlisted: Sequence[RemoteObject]) -> None:
+        gone: list[RemoteObject] = []
+        failures: list[FailedObject] = []
+
+        async def check_absent(entry: RemoteObject) -> None:
+            try:
+                if await self._source.find(entry.key) is None:
+                    gone.append(entry)
+            except DwError as error:
+                if is_outage(error):
+                    raise
+                failures.append(FailedObject(key=entry.key, why=f"cannot look it up: {error.message}"))
+
+        await for_each_concurrent(unlisted, check_absent, at_once=ASKED_AT_ONCE)
+        own = await self._select_own([(None, entry) for entry in gone], refills=False)
+        if own and not await read_first_page(self._source, prefix=self._prefix, after=""):
+            raise empty_source_error()
+        failures += await self._delete(own)
+        self.tally = self.tally.with_failures(failures)
+        await self._finish_page(failures)
+
+    async def _delete(self, extra: Sequence[Mismatch]) -> list[FailedObject]:
+        objects = [item.target for item in extra if item.target and not item.is_unsure]
+        failures = [FailedObject(key=item.key, why=item.reason) for item in extra if item.is_unsure]
+        for start in range(0, len(objects), DELETED_AT_ONCE):
+            batch = objects[start : start + DELETED_AT_ONCE]
+            await self._job.report()  # raises if the lease ran out while this process was stopped
+            try:
+                undeleted = {entry.key: entry.why for entry in await self._target.delete(batch)}
+            except DwError as error:
+                if is_outage(error):
+                    raise
+                undeleted = {entry.key: error.message for entry in batch}
+            failures += [FailedObject(key=key, why=f"cannot delete it: {why}") for key, why in undeleted.items()]
+        self.tally = replace(self.tally, deleted=self.tally.deleted + len(extra) - len(failures))
+        return failures

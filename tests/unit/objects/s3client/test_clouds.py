@@ -1,0 +1,53 @@
+"""The client copes with what real clouds answer by default."""
+
+from __future__ import annotations
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.objects.s3client.core.address import ServerAddress
+from dwd.objects.s3client.core.features import Feature
+from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3client.probe import MemoryFeatures
+from dwd.objects.values import ObjectHeaders
+from tests.contract.remote_bucket_contract import Given
+from tests.support.fakes.scripted_server import Scripted, error, scripted
+
+STORED = Scripted(headers={"etag": f'"{"a" * 32}"', "x-amz-server-side-encryption": "aws:kms"})
+DELETED = Scripted(body=b"<DeleteResult></DeleteResult>")
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "tries"),
+    [
+        (520, "", 6),
+        (524, "", 6),
+        (400, "RequestRateLimitExceeded", 6),
+        (400, "HouseIsBusy", 3),
+        (400, "InvalidRequest", 1),
+        (507, "XMinioStorageFull", 1),
+    ],
+)
+async def test_error_is_retried_within_the_budget_of_its_kind(status, code, tries) -> None:
+    async with scripted([error(code, status=status)]) as (bucket, seen):
+        with pytest.raises(DwError):
+            await bucket.abort_upload("k", "u")
+    assert len(seen) == tries
+
+
+async def test_deletion_is_repeated_without_etags_when_the_server_does_not_understand_them() -> None:
+    async with scripted([error("MalformedXML"), DELETED]) as (bucket, seen):
+        for _ in range(2):
+            assert await bucket.delete([RemoteObject(key="k", size=1, etag="e", modified_unix_ms=0)]) == ()
+    assert [b"<ETag>" in request.body for request in seen] == [True, False, False]
+
+
+@pytest.mark.parametrize("features", [frozenset(), frozenset({Feature.TAGS})])
+async def test_upload_has_tags_only_when_the_server_keeps_them_and_a_kms_etag_is_no_digest(features) -> None:
+    async with scripted([STORED], store=MemoryFeatures(features)) as (bucket, seen):
+        assert await bucket.put("k", Given(b"1"), headers=ObjectHeaders(tags={"a": "b"})) == "a" * 32
+    assert ("x-amz-tagging" in seen[0].headers) == bool(features)
+
+
+def test_sovereign_cloud_has_its_own_domain() -> None:
+    assert ServerAddress(region="eusc-de-east-1").origin_and_path("")[0] == "https://s3.eusc-de-east-1.amazonaws.eu"
