@@ -381,13 +381,14 @@ class Company:
         bucket.acl_readers = {
             file: owner if user is bucket.owner else user for file, user in bucket.acl_readers.items()
         }
+        bucket.former_owners.add(bucket.owner.name)
         bucket.owner, bucket.is_granted = owner, True
         return f"bucket {name} passes to {owner.name}"
 
     def set_object_acl(self, reader=None, file=""):
         bucket = self.model.buckets[name := self.random.choice(self._buckets)]
         reader = reader or self.random.choice([user for user in self._list_local() if user is not bucket.owner])
-        if reader is bucket.owner:
+        if reader.name in {bucket.owner.name, *bucket.former_owners}:
             return None
         file = file or self.random.choice(WITH_READERS)
         self._administer("PUT", f"/{name}?ownershipControls=", WITH_ACLS)

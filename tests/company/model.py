@@ -105,6 +105,8 @@ class Bucket:
     acl_writer: Identity | None = None
     acl_readers: dict[str, Identity] = field(default_factory=dict)
     """The user whom an object's ACL lets read it, by its name in the folder SHARED."""
+    former_owners: set[str] = field(default_factory=set)
+    """The names that an object's ACL cannot have."""
     trash: dict[str, str] = field(default_factory=dict)
     """The region that deleted each file of the folder SHARED."""
 

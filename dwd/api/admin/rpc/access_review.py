@@ -115,10 +115,10 @@ async def list_user_grants(
             page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
         try:
             key = await page.add_objects(review, row.name, rules, after, subject)
-        except NotFound:
-            if view.bucket(row.name):
+        except NotFound as error:
+            if error.code != "objects.no_such_bucket":
                 raise
-            continue  # the bucket was deleted meanwhile
+            continue  # the bucket was deleted meanwhile, even if its name is in use again
         if key or page.is_full():
             reply.next_after = row.name + (_WITHIN + key if key else _PAST)
             break
