@@ -5,12 +5,12 @@ Other new users have FIRST_GENERATION. An object records the generations of the 
 `#NAME/GENERATION`. A grant without a generation holds only for a user without one.
 
 A join that merges two users gives the result an attribute `generation:VALUE` for each, so that it keeps the grants of
-both. Release 1.5 ignores these.
+both, unless they could be a predecessor's. Release 1.5 ignores these.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from dataclasses import replace
 from hashlib import sha256
 
@@ -33,7 +33,7 @@ FIRST_GENERATION = "1"
 Old releases deleted users without a trace, so even this user must not get grants that record no generation. The value
 is constant, so that regions that create the same user at once agree.
 """
-_NO_GENERATION = 0
+NO_GENERATION = 0
 """The generation of some users that an old release or dwd itself created."""
 _MARK, _MERGED = "#", f"{GENERATION}:"
 _PAGE_DIGITS, _DIGEST_DIGITS = 2, 3
@@ -82,7 +82,8 @@ def list_generations(view: ControlView, user: str) -> list[int]:
     If one of the merged users had taken over the name, a first generation could be that of its predecessor.
     """
     attributes = view.iam_attributes(Entity.USER, user)
-    values = sorted({int(attributes.get(GENERATION, _NO_GENERATION)), *map(int, select_prefixed(attributes, _MERGED))})
+    stored = filter(None, (attributes.get(GENERATION), *select_prefixed(attributes, _MERGED)))
+    values = sorted(set(map(int, stored))) or [NO_GENERATION]
     return [value for value in values if value > int(FIRST_GENERATION)] or values
 
 
@@ -90,8 +91,14 @@ def read_generation(view: ControlView, user: str) -> int:
     return list_generations(view, user)[-1]
 
 
-def build_merge_edit(user: str, generations: Iterable[int]) -> IamEdit:
-    return build_edit(Entity.USER, user, {f"{_MERGED}{generation}": YES for generation in generations})
+def build_merge_edit(user: str, ours: Collection[int], theirs: Collection[int]) -> IamEdit:
+    """Gives a user the generations of both sides.
+
+    NO_GENERATION stays only if both list it. On a side that does not, grants without a generation are a predecessor's.
+    """
+    attributes = {f"{_MERGED}{generation}": YES for generation in (*ours, *theirs)}
+    attributes[f"{_MERGED}{NO_GENERATION}"] = YES if NO_GENERATION in ours and NO_GENERATION in theirs else ""
+    return build_edit(Entity.USER, user, attributes)
 
 
 def predates_user(view: ControlView, user: str, stamp: Stamp) -> bool:

@@ -15,6 +15,7 @@ from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ChangeIam
+from dwd.meta.core.control.iam.entities import IamEdit
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.versions import OLDEST_SERVED
@@ -124,17 +125,19 @@ class Enrolment:
             endpoints=application.endpoints,
             authorities=application.authorities,
         )
-        if amend(charter) != charter:  # a newcomer whose answer was lost is a voter already, and cannot vote yet
-            if not is_witness:
-                await self._merge_names(application, deadline)
+        admitted = amend(charter)
+        is_new = admitted != charter  # a newcomer whose answer was lost is a voter already, and cannot vote yet
+        merges: list[IamEdit] = []
+        if not any(region.cluster == application.cluster and region.witness for region in admitted.members()):
+            await self.meta.refresh_view(deadline=deadline)
+            names = await run_in_steps(list_iam_names(self.meta.view))
+            merges = plan_merges(names, application.names, application.merged if is_new else ("*",))
+        if is_new:
             charter = await self.paxos.change(amend, deadline=deadline)
+        for start in range(0, len(merges), EDITS_PER_COMMAND):  # only after the vote, because they can end grants
+            command = ChangeIam(edits=tuple(merges[start : start + EDITS_PER_COMMAND]))
+            await self.meta.control(command, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
-
-    async def _merge_names(self, application: Application, deadline: float) -> None:
-        await self.meta.refresh_view(deadline=deadline)
-        edits = plan_merges(await run_in_steps(list_iam_names(self.meta.view)), application.names, application.merged)
-        for start in range(0, len(edits), EDITS_PER_COMMAND):
-            await self.meta.control(ChangeIam(edits=tuple(edits[start : start + EDITS_PER_COMMAND])), deadline=deadline)
 
     async def _read_authorities(self, deadline: float) -> str:
         return format_ca_bundle(await self.meta.read(GetTopology(), deadline=deadline))

@@ -20,7 +20,13 @@ from dwd.meta.core.control.iam.entities import (
     is_ldap_user,
 )
 from dwd.meta.view import ControlView
-from dwd.objects.iam.generations import build_merge_edit, hash_name, list_deleted_digests, list_generations
+from dwd.objects.iam.generations import (
+    NO_GENERATION,
+    build_merge_edit,
+    hash_name,
+    list_deleted_digests,
+    list_generations,
+)
 from dwd.regions.membership.messages import IamName
 
 NAMES_SHOWN_MAX = 50
@@ -44,12 +50,13 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
     """
     has_buckets, after = bool(next(view.iter_bucket_pages(limit=1))), ""
     names = [IamName(name=_DELETED + digest) for digest in list_deleted_digests(view)] if has_buckets else []
+    harmless = () if has_buckets else (NO_GENERATION,)  # without objects, no predecessor has left a grant
     while rows := view.summarize_users(after, _USERS_A_STEP):
         names += (
             IamName(
                 name=_USER + user.name,
                 meaning=_ADMINISTRATOR if user.admin else "",
-                generations=tuple(list_generations(view, user.name)),
+                generations=tuple(sorted({*harmless, *list_generations(view, user.name)})),
             )
             for user, _, _ in rows
             if user.name not in INTERNAL_USERS and not is_ldap_user(user.name)
@@ -81,7 +88,7 @@ def plan_merges(own: Sequence[IamName], joining: Sequence[IamName], merged: Coll
     successors = [*_list_successors(own, joining), *_list_successors(joining, own)]
     _require_declared(namesakes, successors, merged)
     return [
-        build_merge_edit(ours.name.removeprefix(_USER), {*ours.generations, *theirs.generations})
+        build_merge_edit(ours.name.removeprefix(_USER), ours.generations, theirs.generations)
         for ours, theirs in pairs
         if ours.generations != theirs.generations
     ]

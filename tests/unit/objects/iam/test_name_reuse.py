@@ -174,7 +174,15 @@ async def test_new_user_gets_no_object_acl_of_a_user_whose_deletion_left_no_trac
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("own", "other", "keeps"), [("", 1, True), ("1", 0, True), ("500", 1, True), ("500", 900, True), ("1", 900, False)]
+    ("own", "other", "keeps"),
+    [
+        ("", (0, 1), True),  # the other cluster has no buckets
+        ("", (1,), False),
+        ("1", (0,), True),
+        ("500", (1,), True),
+        ("500", (900,), True),
+        ("1", (900,), False),
+    ],
 )
 async def test_merged_user_keeps_object_acls_unless_they_could_be_a_predecessors(world, own, other, keeps) -> None:
     owner, meta = await world.key("owner"), world.context.meta
@@ -188,11 +196,26 @@ async def test_merged_user_keeps_object_acls_unless_they_could_be_a_predecessors
     await change(build_edit(Entity.USER, "ann", {GENERATION: own}))
     await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
     names = run_to_completion(list_iam_names(meta.view))
-    await change(*plan_merges(names, [IamName(name="user/ann", generations=(other,))], ["user/ann"]))
-    await change(build_edit(Entity.USER, "ann", {GENERATION: str(other or "")}))  # the other cluster's value wins
+    await change(*plan_merges(names, [IamName(name="user/ann", generations=other)], ["user/ann"]))
+    await change(build_edit(Entity.USER, "ann", {GENERATION: str(other[-1] or "")}))  # the other cluster's value wins
     await owner.call("put_object_acl", Bucket="one", Key="b/k", GrantRead="id=ann")
     assert [await ann.get("one/a/k"), await ann.get("one/b/k")] == [OK if keeps else DENIED, OK]
     assert await (await replace_user(world, "ann")).get("one/b/k") == DENIED
+
+
+@pytest.mark.slow
+async def test_join_gives_no_object_acl_of_a_user_whose_deletion_left_no_trace(world: World) -> None:
+    owner, meta = await world.key("owner"), world.context.meta
+    await owner.call("delete_bucket_ownership_controls", Bucket="one")
+    await meta.control(CreateUser(name="ann"), deadline=soon())  # as release 1.4 does
+    await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
+    await meta.control(DeleteUser(name="ann"), deadline=soon())
+    ann = await world.user("ann")
+    names = run_to_completion(list_iam_names(meta.view))
+    edits = plan_merges(names, [IamName(name="user/ann", generations=(0,))], ["user/ann"])
+    await meta.control(ChangeIam(edits=tuple(edits)), deadline=soon())
+    await meta.refresh_view(deadline=soon())
+    assert await ann.get("one/a/k") == DENIED
 
 
 @pytest.mark.slow

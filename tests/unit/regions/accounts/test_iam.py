@@ -29,12 +29,14 @@ from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.facts import RequestFacts
+from dwd.objects.iam.generations import list_generations
 from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
 from dwd.objects.iam.stand_in import SET_MARKER
 from dwd.regions.accounts import sender
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.enrolment import Application
+from dwd.regions.membership.messages import IamName
 from dwd.regions.membership.namesakes import list_iam_names
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
@@ -273,6 +275,7 @@ async def test_join_refuses_names_that_both_clusters_use_for_different_things(re
             await site.admin("PutIamPolicy", name="same", document=policy(("Allow", "*", "c/*")))
             await site.admin("PutIamPolicy", name="own", document=policy(("Allow", "*", f"{bucket}/*")))
         names = tuple(run_to_completion(list_iam_names(node.meta.view)))
+    assert IamName(name="user/only-b", generations=(0, 1)) in names  # it has no buckets, and so no old grants
     old = Application(
         cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=NEWEST
     )
@@ -289,6 +292,31 @@ async def test_join_refuses_names_that_both_clusters_use_for_different_things(re
     change.assert_not_awaited()
     await enrolment.admit("token", replace(application, merged=("*",)))
     change.assert_awaited_once()
+
+
+async def test_users_are_merged_only_after_the_vote_and_also_on_a_retry(regions, monkeypatch) -> None:
+    both, eu, _ = regions
+    enrolment, other, view = both.sites[0].parts.enrolment, both.sites[1].region, eu.node.meta.view
+    await eu.admin("CreateUser", name="ann")
+    application = Application(
+        cluster=other.cluster,
+        endpoints=(),
+        authorities=other.authorities,
+        has_buckets=True,
+        version=NEWEST,
+        lists_names=True,
+        names=(IamName(name="user/ann", generations=(900,)),),
+    )
+    monkeypatch.setattr(type(enrolment.paxos), "change", AsyncMock(side_effect=Unavailable("test.vote", "no quorum")))
+    monkeypatch.setattr(config_changes, "admit", lambda charter, **_: replace(charter, revision=charter.revision + 1))
+    with pytest.raises(Unavailable):
+        await enrolment.admit("token", replace(application, merged=("user/ann",)))
+    await eu.node.meta.refresh_view(deadline=soon())
+    assert list_generations(view, "ann") == [1]
+    monkeypatch.setattr(config_changes, "admit", lambda charter, **_: charter)  # it was admitted after all
+    await enrolment.admit("token", application)
+    await eu.node.meta.refresh_view(deadline=soon())
+    assert list_generations(view, "ann") == [900]
 
 
 async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(regions, monkeypatch) -> None:
