@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from pydantic import ValidationError
 
+from dwctl.commands.objects.policy import choose_seen
 from dwctl.session import Client
 from dwd.base.choices import match_spelling, parse_boolean
 from dwd.base.cluster_file.problems import explain_errors
@@ -85,7 +86,7 @@ def set_policy(client: Client, bucket: str, document: str, *, seen: str, allow_p
     request = messages.SetBucketPolicyRequest(
         bucket=bucket,
         document=document,
-        seen_sha256=seen or stored.policy_sha256,
+        seen_sha256=choose_seen(seen, stored.policy_sha256),
         allow_public=allow_public,
         seen_block_sha256=stored.block_sha256,
     )

@@ -15,8 +15,9 @@ from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.formats.minio_policies import describe_differences
+from dwd.base.seen import require_seen
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
@@ -42,8 +43,10 @@ def set_(
 ) -> None:
     """Create a policy, or replace its document."""
     document = read_policy(file)
-    with suppress(NotFound):
-        replaces = replaces or client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).sha256
+    try:
+        replaces = choose_seen(replaces, client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).sha256)
+    except NotFound:
+        require_seen("", replaces, f"policy {name}")
     request = client.iam_pb.PutIamPolicyRequest(name=name, document=document, seen_sha256=replaces)
     policy = client.change(client.iam.PutIamPolicy, request)
     sink.print_result(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
@@ -111,6 +114,14 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     confirm(f"Delete policy {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteIamPolicy, client.iam_pb.IamName(name=name))
     sink.print_result({"deleted": name}, f"deleted policy {name}")
+
+
+def choose_seen(replaces: str, stored_sha256: str) -> str:
+    """Returns an edit's `seen_sha256`. Raises Conflict if the node shows no SHA-256, and so would ignore `replaces`."""
+    if replaces and not stored_sha256:
+        message = "nothing was changed: this node cannot check --replaces"
+        raise Conflict("policy.replaces_unchecked", message, hint="ask a node of release 2.0 or later")
+    return replaces or stored_sha256
 
 
 def read_policy(file: str) -> str:
