@@ -229,6 +229,21 @@ def revoked_links(store: Store) -> str:
     return "900"
 
 
+@section.case("Valid share links", store="objects")
+def valid_links(store: Store) -> str:
+    admin, count = store.admin, store.scale(80_000, 500)
+    store.s3.create_bucket(Bucket="linked")
+    store.s3.put_object(Bucket="linked", Key="key", Body=b"-")
+
+    def share(number: int) -> Any:
+        request = admin.browsing_pb.ShareObjectRequest(bucket="linked", key="key", seconds=100_000 + number)
+        return admin.change(admin.browsing.ShareObject, request)
+
+    map_parallel(share, range(count))
+    expect("the last link", send(share(count).url, "GET", None, {}), 200)
+    return f"{count:,} of one creator"
+
+
 @section.case("Download of a deleted object", store="objects")
 def deleted_download(store: Store) -> str:
     store.s3.create_bucket(Bucket="deleted")

@@ -162,7 +162,7 @@ async def create_share_link(
     by: str,
     keys: Keys | None = None,
 ) -> Link:
-    """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
+    """Creates a presigned link to an object. Raises InvalidArgument, NotFound, Conflict or Busy.
 
     The link is signed with `keys`. Without them, it is signed with a key of the bucket's owner, and ends when `by` is
     revoked. It is returned only after its creation is recorded in the cluster's event log.
@@ -190,7 +190,6 @@ async def create_share_link(
     text = f"created a link to {f'{bucket}/{key}'[:KEY_CHARACTERS_SHOWN]!r}, valid for {format_duration(seconds)}"
     text += f", signed with key {keys.access_key}{lifetime}; its id is {link_id_of_url(url)}"
     event = RecordEvent(kind=SHARED_EVENT, text=text, about=(subjects.bucket(bucket),), by=by)
-    await record(context.meta, event, deadline=deadline)
     link = SharedLink(
         id=link_id_of_url(url),
         bucket=bucket,
@@ -201,6 +200,7 @@ async def create_share_link(
         expires_unix_ms=(now + seconds) * 1_000,
     )
     await remember_link(context.meta, context.clock, link)
+    await record(context.meta, event, deadline=context.deadline())
     return Link(url=url, expires_unix_ms=link.expires_unix_ms, access_key=keys.access_key)
 
 

@@ -17,8 +17,10 @@ from dwd.api.s3.server import S3Server
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.units import DAY_SECONDS
 from dwd.meta.core.control.commands import AddOperator, RevokeApiToken, RevokeOperator
+from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.rows import Role, TokenRole
 from dwd.meta.records import Records
+from dwd.objects import shared_links
 from dwd.objects.authentication import Credential
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.revoked_links import REVOKED_LINKS, Revocation
@@ -27,7 +29,7 @@ from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.service import ObjectService
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.dr_node import dr_node
-from tests.support.fakes.iam import iam_world, oidc_provider, serving
+from tests.support.fakes.iam import iam_world, oidc_provider, serving, share
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, federation
@@ -209,3 +211,38 @@ async def test_links_of_earlier_sign_ins_end_with_the_person(links: Links, endin
     else:
         await links.world.admin("DeleteOidcProvider", name="corp")
     assert await links.list_working() == ["other"]
+
+
+@pytest.mark.parametrize("ending", ["link", "key"])
+async def test_one_creator_leaves_room_for_others_and_ended_links_make_room(tmp_path, monkeypatch, ending) -> None:
+    monkeypatch.setattr(shared_links, "_PAGES", 1)
+    monkeypatch.setattr(shared_links, "VALUE_BYTES_MAX", 2_000)
+    async with iam_world(tmp_path) as world:
+        owner, links = await world.key("owner"), []
+
+        async def share_many() -> None:
+            for seconds in range(600, 620):
+                links.append(await share(world, "one", "a/k", seconds))  # noqa: PERF401 (kept on an error)
+
+        with pytest.raises(Busy, match="too many valid links"):
+            await share_many()
+        logged = await world.context.meta.read(ListEvents(kinds=("object.shared",)), deadline=soon())
+        assert len(logged.events) == len(links) > 2
+        await browsing.create_share_link(
+            world.context, "one", "a/k", version="", seconds=60, endpoint=world.url, by="operator/other"
+        )
+        if ending == "key":
+            await world.admin("DeleteAccessKey", id=owner.key)
+            await world.admin("CreateAccessKey", user="owner")
+        else:
+            for link in links[:2]:
+                await world.admin("UnshareObject", link_id=link.link_id)
+        await share(world, "one", "a/k", 700)
+
+
+async def test_link_keeps_only_the_start_of_a_long_key(tmp_path) -> None:
+    async with iam_world(tmp_path) as world:
+        await (await world.key("owner")).put("one/" + "k" * 1_000)
+        await share(world, "one", "k" * 1_000)
+        links = shared_links.iter_valid_links(world.context.meta.view, world.clock.unix_ms())
+        assert [link.key async for link in links] == ["k" * 200 + "*"]
