@@ -1185,7 +1185,7 @@ COMMENTS = {
     'dwd.admin.v1.ListUserGrantsReply.inactive': "Why the user's credentials are refused. Empty if they work.",
     'dwd.admin.v1.ListUserGrantsReply.login': "The user's directory login, if any.",
     'dwd.admin.v1.ListUserGrantsReply.next_after': 'Empty on the last page.',
-    'dwd.admin.v1.ListUserGrantsReply.notes': 'What was not checked. Only nodes before release 2.0 leave anything out.',
+    'dwd.admin.v1.ListUserGrantsReply.notes': 'What was not checked, such as the objects of a bucket that another region stores.',
     'dwd.admin.v1.ListUserGrantsReply.tokens': 'The IDs of the valid tokens that act as the user, or that a sign-in gave them.',
     'dwd.admin.v1.ListUserGrantsRequest.after': 'The next_after of the previous page.',
     'dwd.admin.v1.ListUserGrantsRequest.limit': 'A page ends with the bucket or key that reaches this many grants. Default and maximum: 2,000.',

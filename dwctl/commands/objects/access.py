@@ -11,7 +11,7 @@ from dwctl.commands.objects.policy import indent_json, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import table
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.exits import Exit
 
@@ -134,7 +134,8 @@ def _read_pages(client: Client, method: Callable[..., Any], request: Any) -> Any
 
 def _require_complete(notes: Sequence[str]) -> None:
     if notes:
-        raise Conflict("access.incomplete", "; ".join(notes), hint="ask a node of release 2.0 or later")
+        hint = "ask a node of release 2.0 or later in a region that stores these buckets"
+        raise Unavailable("access.incomplete", "\n".join(("the list is incomplete:", *notes)), hint=hint)
 
 
 def _describe_grant(grant: EffectiveGrant) -> tuple[str, str, str]:

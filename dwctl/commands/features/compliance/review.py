@@ -63,7 +63,7 @@ def open_(
     with admin(context) as client:
         confirm(f"Open a review? Every user, operator and token not attested within {due} will lose access.", yes=yes)
         request = client.reviews_pb.OpenAccessReviewRequest(due_seconds=seconds)
-        review = client.change(client.reviews.OpenAccessReview, request, seconds=REVIEW_SECONDS)
+        review = client.change(client.reviews.OpenAccessReview, request, seconds=None)  # it may list large buckets
     sink.print_result(as_document(review), _format_status(review))
     sink.note(f"`dwctl compliance review list` shows its {counted(review.holders, 'holder')}")
 

@@ -8,7 +8,7 @@ from itertools import chain
 from dwd.api.admin import users
 from dwd.api.admin.access_review import ANONYMOUS, AccessReview, Subject, explain_inactive_key
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import NotFound
+from dwd.base.errors import Conflict, NotFound
 from dwd.base.units import MIB
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.effective import EffectiveGrant
@@ -27,6 +27,7 @@ class _Page:
 
     def __init__(self, context: AdminContext, limit: int) -> None:
         self.grants: list[pb.EffectiveGrant] = []
+        self.notes: list[str] = []
         self._clock, self._limit, self._bytes = context.clock, min(limit or PAGE_GRANTS, PAGE_GRANTS), 0
         self._deadline = context.clock.monotonic() + PAGE_SECONDS
 
@@ -52,12 +53,21 @@ class _Page:
     async def add_objects(
         self, review: AccessReview, bucket: str, rules: BucketRules, after: str, only: Subject | None = None
     ) -> str:
-        """Adds the grants of single objects. Returns the last key if the page is full, or else an empty string."""
-        async for key, grants in review.iter_object_grants(bucket, rules, after, only):
-            for subject, grant in grants:
-                self.add(subject, bucket, [grant], [grant] if subject is ANONYMOUS else [])
-            if self.is_full():
-                return key
+        """Adds the grants of single objects. Returns the last key if the page is full, or else an empty string.
+
+        With `only`, a bucket that another region stores gets a note, because no region may store all buckets.
+        """
+        try:
+            async for key, grants in review.iter_object_grants(bucket, rules, after, only):
+                for subject, grant in grants:
+                    self.add(subject, bucket, [grant], [grant] if subject is ANONYMOUS else [])
+                if self.is_full():
+                    return key
+        except Conflict as error:
+            if only is None or error.code != "geo.bucket_elsewhere":
+                raise
+            self.notes.append(f"objects' ACLs were not read: {error.message}")
+            self._bytes += len(self.notes[-1])
         return ""
 
     def is_full(self) -> bool:
@@ -123,4 +133,5 @@ async def list_user_grants(
             reply.next_after = row.name + (_WITHIN + key if key else _PAST)
             break
     reply.grants.extend(page.grants)
+    reply.notes.extend(page.notes)
     return reply

@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import NotFound
+from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import counted
@@ -90,12 +90,13 @@ class Holders:
         tokens = (row async for row in self._list_tokens() if row.standing is Standing.ENABLED)
         return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
-    async def list_all_access(self) -> list[Entry]:
+    async def list_all_access(self, *, with_objects: bool = False) -> list[Entry]:
         """Returns each account with its access keys and bucket rights, plus an entry for any rights of EVERYONE.
 
-        Raises as `iter_object_rules` does if the ACLs of some objects cannot be read.
+        `with_objects` lists every version in this region's buckets with ACLs, and raises as `iter_object_rules` does.
+        The entry of EVERYONE names each bucket whose objects' ACLs were not read.
         """
-        accounts, granted = await self.list_accounts(), await self._collect_bucket_rights()
+        accounts, granted = await self.list_accounts(), await self._collect_bucket_rights(with_objects)
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
         owners = {key: holder.person async for key, holder in self._access.holders.each()}
         entries = []
@@ -131,7 +132,7 @@ class Holders:
             if entry.kind in {"operator", "token"}:
                 await end_links_of(self._meta, self._clock, entry.holder)
 
-    async def _collect_bucket_rights(self) -> defaultdict[str, list[str]]:
+    async def _collect_bucket_rights(self, with_objects: bool) -> defaultdict[str, list[str]]:
         granted, view = defaultdict[str, list[str]](list), self._meta.view
         for page in view.bucket_pages():
             for row in page:
@@ -139,9 +140,11 @@ class Holders:
                 rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, documents, as_minio=as_minio))
                 for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
-                if rules.ownership is not Ownership.ENFORCED:
-                    for (holder, what), count in (await self._count_object_rights(row.name, rules)).items():
-                        granted[holder].append(f"{row.name}: {what} {counted(count, 'object')}")
+                if rules.ownership is not Ownership.ENFORCED and with_objects:
+                    for holder, what in await self._list_object_rights(row.name, rules):
+                        granted[holder].append(f"{row.name}: {what}")
+                elif rules.ownership is not Ownership.ENFORCED:
+                    granted[EVERYONE].append(f"{row.name}: objects' ACLs are not listed until a review is opened")
                 await asyncio.sleep(0)
         links = Counter([link.bucket async for link in iter_valid_links(view, self._clock.unix_ms())])
         granted[EVERYONE] += [f"{bucket}: read via {counted(count, 'link')}" for bucket, count in sorted(links.items())]
@@ -151,16 +154,21 @@ class Holders:
                 granted[f"person/{grant.person}"].append(right)
         return granted
 
-    async def _count_object_rights(self, bucket: str, rules: BucketRules) -> Counter[tuple[str, str]]:
-        """Counts the keys for each holder and right that the owner or the ACL of some version gives."""
+    async def _list_object_rights(self, bucket: str, rules: BucketRules) -> list[tuple[str, str]]:
+        """Returns each holder and right that the owner or the ACL of some version gives, with the number of keys."""
         counts = Counter[tuple[str, str]]()
-        async for stored in self._iter_object_rules(bucket):
-            rights = []
-            for found in filter(None, (stored.latest, *stored.earlier)):
-                rights += [(_to_holder(found.owner), "owns")] if found.owner != rules.owner else []
-                rights += [(holder, f"{what} via the ACL of") for holder, what in _list_acl(found.acl, rules)]
-            counts.update(dict.fromkeys(rights, 1))
-        return counts
+        try:
+            async for stored in self._iter_object_rules(bucket):
+                rights = []
+                for found in filter(None, (stored.latest, *stored.earlier)):
+                    rights += [(_to_holder(found.owner), "owns")] if found.owner != rules.owner else []
+                    rights += [(holder, f"{what} via the ACL of") for holder, what in _list_acl(found.acl, rules)]
+                counts.update(dict.fromkeys(rights, 1))
+        except Conflict as error:
+            if error.code != "geo.bucket_elsewhere":
+                raise
+            return [(EVERYONE, f"objects' ACLs belong to a review in {error.fields['regions'] or 'a removed region'}")]
+        return [(holder, f"{what} {counted(count, 'object')}") for (holder, what), count in counts.items()]
 
     async def _list_enabled_keys(self, user: str) -> list[str]:
         keys = (await self._meta.read(ListAccessKeys(user=user), deadline=self._deadline())).keys

@@ -116,7 +116,7 @@ class Reviews:
         if last and last.stage is Stage.OPEN:
             hint = "complete it, or run `dwctl compliance review cancel`"
             raise AlreadyExists("review.open", f"access review {last.id} is still open", hint=hint)
-        entries, now_ms = await self.holders.list_all_access(), self._clock.unix_ms()
+        entries, now_ms = await self.holders.list_all_access(with_objects=True), self._clock.unix_ms()
         if len(entries) > HOLDERS_MAX:
             message = f"a review can cover at most {HOLDERS_MAX:,} access holders"
             raise Conflict("review.too_many", message, hint="disable the users and tokens that are not needed")

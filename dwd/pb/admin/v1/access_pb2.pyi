@@ -409,7 +409,7 @@ class ListUserGrantsReply(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """What was not checked. Only nodes before release 2.0 leave anything out."""
+        """What was not checked, such as the objects of a bucket that another region stores."""
 
     def __init__(
         self,

@@ -6,11 +6,12 @@ import json
 from fnmatch import fnmatchcase
 from functools import partial
 from itertools import product
+from unittest.mock import Mock
 
 import pytest
 
 from dwd.api.admin.access_review import AccessReview
-from dwd.base.errors import NotFound, Unavailable
+from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.objects import object_access
 from dwd.objects.access.actions import Action
@@ -178,6 +179,17 @@ async def test_review_fails_when_objects_with_acls_cannot_be_listed(tmp_path, mo
         for method, fields in (("ListBucketGrants", {"bucket": "one"}), ("ListUserGrants", {"user": "owner"})):
             with pytest.raises(Unavailable):
                 await world.admin(method, **fields)
+
+
+async def test_grants_of_a_user_name_the_buckets_whose_objects_are_in_another_region(tmp_path, monkeypatch):
+    async with iam_world(tmp_path) as world:
+        await (await world.key("owner")).call("delete_bucket_ownership_controls", Bucket="one")
+        whole = await world.admin("ListUserGrants", user="owner")
+        elsewhere = Conflict("geo.bucket_elsewhere", "one is stored in us")
+        monkeypatch.setattr(object_access, "require_listable_prefix", Mock(side_effect=elsewhere))
+        reply = await world.admin("ListUserGrants", user="owner")
+        assert {grant.bucket for grant in reply.grants} == {"one", "two"}
+        assert (reply.grants, reply.notes) == (whole.grants, ["objects' ACLs were not read: one is stored in us"])
 
 
 async def test_link_is_listed_until_it_ends(tmp_path):

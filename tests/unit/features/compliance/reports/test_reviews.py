@@ -6,11 +6,12 @@ import asyncio
 import json
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from dwd.api.admin import scopes
-from dwd.base.errors import DwError, Unavailable
+from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import DAY_MS, DAY_SECONDS
@@ -224,7 +225,7 @@ async def test_list_tells_what_buckets_allow_whom(desk: Desk) -> None:
     assert rights["everyone"] == ("charts: s3:GetObject via bucket policy",)
 
 
-async def test_list_counts_the_objects_and_links_that_give_access(tmp_path) -> None:
+async def test_review_counts_the_objects_and_links_that_give_access(tmp_path) -> None:
     async with iam_world(tmp_path) as world:
         owner, _ = await world.key("owner"), await world.user("ann")
         await owner.call("delete_public_access_block", Bucket="one")
@@ -234,9 +235,27 @@ async def test_list_counts_the_objects_and_links_that_give_access(tmp_path) -> N
             await owner.call("put_object", Bucket="one", Key=key, ACL="public-read")
         await share(world, "two", "a/k")
         desk = Desk(world.node.meta, world.clock, world.node.service.access.iter_object_rules)
-        rights = {entry.holder: entry.rights for entry in await desk.reviews.holders.list_all_access()}
+        await desk.reviews.open(0, by="ann")
+        rights = {entry.holder: entry.rights for entry in (await desk.reviews.get_with_entries("r1"))[1]}
         assert rights["everyone"] == ("one: READ via the ACL of 2 objects", "two: read via 1 link")
         assert "one: READ_ACP via the ACL of 1 object" in rights["user/ann"]
+
+
+async def test_only_opening_reads_objects_and_it_names_the_buckets_of_other_regions(tmp_path) -> None:
+    scan = Mock(side_effect=Conflict("geo.bucket_elsewhere", "it is stored in us", regions="us"))
+    async with iam_world(tmp_path) as world:
+        await (await world.key("owner")).call("delete_bucket_ownership_controls", Bucket="one")
+        desk = Desk(world.node.meta, world.clock, scan)
+        everyone = (await desk.reviews.holders.list_all_access())[-1]
+        assert everyone.rights == ("one: objects' ACLs are not listed until a review is opened",)
+        scan.assert_not_called()
+        await desk.reviews.open(0, by="ann")
+        everyone = (await desk.reviews.get_with_entries("r1"))[1][-1]
+        assert everyone.rights == ("one: objects' ACLs belong to a review in us",)
+        await desk.reviews.cancel(by="ann")
+        scan.side_effect = Unavailable("restore.not_here_yet", "it is being restored")
+        with pytest.raises(Unavailable):
+            await desk.reviews.open(0, by="ann")
 
 
 async def test_review_keeps_every_right_of_a_holder_with_many(desk: Desk, monkeypatch) -> None:
