@@ -53,7 +53,7 @@ from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
-from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, LeaseLost, RunningJob
 from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.meta.usage import iter_bucket_usage, usage_in
 from dwd.runtime.pacing import TokenBucket
@@ -106,8 +106,11 @@ class Walk:
         return cls(**{**fields, "unreadable": tuple(fields["unreadable"])})
 
 
-class ProfileKind:
-    """Plans, runs and verifies the job that changes a bucket's erasure-coding profile."""
+class ProfileKind(JobKind):
+    """Plans, runs and verifies the job that changes a bucket's erasure-coding profile.
+
+    After a cancellation the new policy stays, all blocks remain readable, and the job can be started again.
+    """
 
     name = "bucket.profile"
 
@@ -185,12 +188,6 @@ class ProfileKind:
             )
         if walk.unreadable_count:
             raise _unreadable_error(walk)
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Called when the job is cancelled. Nothing needs to be undone.
-
-        The new policy stays, all blocks remain readable, and the job can be started again.
-        """
 
     async def _set_policy(self, job: RunningJob) -> None:
         row = await self._read_active_bucket(job.arguments["bucket"])

@@ -22,7 +22,7 @@ from dwd.blocks.reports import Reports
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import FROM_THE_START, BlockPage, GetCounts
 from dwd.meta.core.shard.rows import OwnedBlock
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 PAGE = 256
 PAGE_SECONDS = 60.0
@@ -77,8 +77,8 @@ class VerifyProgress:
         )
 
 
-class VerifyKind:
-    """The `cluster.verify` job, which checks every block's fragments in a single step. Implements `JobKind`."""
+class VerifyKind(JobKind):
+    """The `cluster.verify` job, which checks every block's fragments in a single step."""
 
     name = "cluster.verify"
 
@@ -143,9 +143,3 @@ class VerifyKind:
             if device is not None and kind in {FragmentState.BAD, FragmentState.MISSING}:
                 owner = Owner(bucket=owned.bucket, key=owned.key)
                 self._found.add(owned.stored, owner, index, f"recount_{kind.value}")
-
-    async def verify(self, job: RunningJob) -> None:
-        """Does nothing, because the job is itself a verification."""
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Called when the job is cancelled. There is nothing to undo."""

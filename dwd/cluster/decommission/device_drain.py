@@ -49,7 +49,7 @@ from dwd.meta.core.control.commands import ApplyLayout, SetDeviceDraining
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import DeviceRow
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.jobs.time_left import TimeLeft
 
 
@@ -227,7 +227,7 @@ class DeviceDrainKind:
             await job.control(SetDeviceDraining(device=device, draining=False))
 
 
-class DeviceUndrainKind:
+class DeviceUndrainKind(JobKind):
     """The job that returns a drained device to service. Its argument is `device`."""
 
     name = "device.undrain"
@@ -254,10 +254,6 @@ class DeviceUndrainKind:
     async def verify(self, job: RunningJob) -> None:
         """Records the job's result. There is nothing to check."""
         job.conclude(f"{decode_device(job.plan)[1]} accepts data again, starting with the next layout")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing on cancellation, because an undrain leaves no partial work to undo."""
-        del job
 
 
 async def plan_layout_without_device(survey: Survey, present: Layout, device: DeviceId) -> Layout:

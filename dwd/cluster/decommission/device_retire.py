@@ -25,11 +25,11 @@ from dwd.meta.core.control.commands import SetDeviceState
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 
-class DeviceRetireKind:
-    """The job that retires a device. Its argument is `device`."""
+class DeviceRetireKind(JobKind):
+    """The job that retires a device. Its argument is `device`. Retirement is permanent."""
 
     name = "device.retire"
 
@@ -128,7 +128,3 @@ class DeviceRetireKind:
         if row is None or others:
             return reuse
         return f"{reuse}; {node_name(topology, row.node)} has no other device: add one, or run `dwctl node drain`"
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing on cancellation, because retirement is permanent."""
-        del job

@@ -29,7 +29,7 @@ from dwd.cluster.decommission.endpoint_loss import warn_of_endpoint_loss
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.mover import POLL_SECONDS, Mover
 from dwd.meta.core.control.rows import NodeStanding
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 DRAINING, DRAINED = NodeStanding.DRAINING, NodeStanding.DRAINED
 
@@ -103,7 +103,7 @@ class DrainKind:
             await self._mover.set_node_state(job, node, NodeStanding.ACTIVE)
 
 
-class UndrainKind:
+class UndrainKind(JobKind):
     """The job that returns a drained node to service. Its argument is `node`, a name or id."""
 
     name = "node.undrain"
@@ -153,7 +153,3 @@ class UndrainKind:
         if not await self._mover.has_node_state(details.node_id, NodeStanding.ACTIVE):
             raise Conflict("node.drained_again", f"{details.name} was drained again while the job was running")
         job.conclude(f"{details.name} is active; data will move to it according to the layout")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing on cancellation, because an undrain leaves no partial work to undo."""
-        del job

@@ -19,7 +19,7 @@ from dwd.cluster.sharding.resharding import (
 )
 from dwd.meta.core.control.commands import SHARD_BUSY
 from dwd.meta.core.shard.queries import GetCounts
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 BLOCKS_MAX = 2 * MERGED_OBJECTS_MAX
 """The limit on the total number of blocks in two shards that are merged.
@@ -33,8 +33,11 @@ _TRACKING = frozenset({RESTORE_KIND, "bucket.undo"})
 UNFINISHED_RESTORES = "restore.attempt"
 
 
-class MergeKind:
-    """The job that merges two adjacent shards. Its argument names the left shard."""
+class MergeKind(JobKind):
+    """The job that merges two adjacent shards. Its argument names the left shard.
+
+    After a cancellation `Resharder` aborts the merge, or finishes it if an old shard has stopped serving for good.
+    """
 
     name = "shard.merge"
 
@@ -84,9 +87,3 @@ class MergeKind:
         """Checks that the new shard has replaced both old ones and responds to reads."""
         (left, right), children = decode_resharding_details(job).parents, await self._steps.verify(job)
         job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, because `Resharder` aborts the merge.
-
-        If an old shard has already stopped serving for good, `Resharder` finishes the merge instead.
-        """

@@ -22,7 +22,7 @@ from dwd.cluster.sharding.resharding import (
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import FindMedian
 from dwd.meta.core.shard.state import BUCKET_NAME_BYTES_MAX
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 AT = "at"
 """The name of the job argument that gives the split key, in hex. That key becomes the first of the right half.
@@ -31,8 +31,11 @@ Without the argument, the shard is split at its median key.
 """
 
 
-class SplitKind:
-    """The job that splits a shard. Its arguments are `shard` and, optionally, the split key `at`."""
+class SplitKind(JobKind):
+    """The job that splits a shard. Its arguments are `shard` and, optionally, the split key `at`.
+
+    After a cancellation `Resharder` aborts the split, or finishes it if the old shard has stopped serving for good.
+    """
 
     name = "shard.split"
 
@@ -88,12 +91,6 @@ class SplitKind:
         return job.conclude(
             f"Shard {decode_resharding_details(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."
         )
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, because `Resharder` aborts the split.
-
-        If the old shard has already stopped serving for good, `Resharder` finishes the split instead.
-        """
 
     async def _choose_split_key(self, arguments: Mapping[str, str], shard: GroupId) -> bytes:
         if AT in arguments:

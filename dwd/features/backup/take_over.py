@@ -34,7 +34,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.jobs import RESULT_CHARACTERS_MAX
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
-from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, LeaseLost, RunningJob
 from dwd.meta.records import zero_padded_name
 from dwd.regions.approval_delay import DELAY, note_activation
 
@@ -44,11 +44,11 @@ DISCARD = "discard what is paused"
 _REPOS, _POLICIES, _SCHEDULES = (f"{kind}/" for kind in (REPO_KIND, POLICY_KIND, schedules.KIND))
 
 
-class TakeOverKind:
+class TakeOverKind(JobKind):
     """The takeover job, which takes one of two arguments.
 
     `repo` names the repository from which the cluster was restored. `discard` instead deletes what restores left
-    paused.
+    paused. After a cancellation, the records that were already resumed stay active.
     """
 
     name = KIND
@@ -112,9 +112,6 @@ class TakeOverKind:
             )
         repo = job.arguments.get("repo")
         job.conclude((await self._find_restoration(repo)).taken_over if repo else "nothing is paused now")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing when the job is cancelled, so the records that were already resumed stay active."""
 
     async def _find_restoration(self, repo: str) -> Restoration:
         history = [record.value async for record in restorations(self._dr).each()]

@@ -140,7 +140,7 @@ class KindProxy(Protocol):
 
 
 class JobKind(Protocol):
-    """Implements one kind of job.
+    """Implements one kind of job. A kind that names it as its base class gets defaults for `verify` and `cancelled`.
 
     Methods raise DwError. A retryable error is shown to users as the reason why the job is waiting (its blocker). The
     step is then retried, within the limits of `dwd.meta.jobs.core.retries`. Any other error fails the job.
@@ -163,9 +163,7 @@ class JobKind(Protocol):
         ...
 
     async def verify(self, job: RunningJob) -> None:
-        """Raises unless the job has reached its goal. It runs after the last step."""
-        ...
+        """Raises unless the job has reached its goal. It runs after the last step. The default checks nothing."""
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Cleans up after the job is canceled at any step. It must be idempotent."""
-        ...
+        """Cleans up after the job is canceled at any step. It must be idempotent. The default does nothing."""

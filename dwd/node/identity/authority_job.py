@@ -28,7 +28,7 @@ from dwd.meta.core.control.commands import DropAuthority, StageAuthority, Switch
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import AuthorityRow, AuthorityState, ClusterRow, NodeRow
 from dwd.meta.core.query import Query
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
 from dwd.net.pki.trust import authority_name
@@ -225,7 +225,7 @@ class RotateAuthorityKind:
         await _propose(job, SwitchAuthority(name=name, old=old, nodes=nodes))
 
 
-class DropAuthorityKind:
+class DropAuthorityKind(JobKind):
     """The job that stops trusting a former CA. Its argument `authority` is the CA's name."""
 
     name = "authority.drop"
@@ -291,10 +291,6 @@ class DropAuthorityKind:
         name = str(json.loads(job.plan.details)["authority"])
         await self._nodes.wait_for(job, lambda held: name not in held.trusted, "nodes that still trust the CA")
         job.conclude(f"no node trusts CA {name} any more")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, since a dropped CA stays dropped."""
-        del job
 
 
 async def _propose(job: RunningJob, command: SwitchAuthority | DropAuthority) -> None:

@@ -27,7 +27,7 @@ from dwd.meta.core.control.commands import RetireKeys, RewrapBoxes, RotateKeyrin
 from dwd.meta.core.control.queries import GetTopology, ListBoxes, Topology
 from dwd.meta.core.control.rows import BoxChange, BoxKind, Liveness, SealedBox, SealedRing
 from dwd.meta.core.query import Query
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.net.keys.keyring import Keyring, encrypt_keyring
 from dwd.net.pki.rewrap import Rewrapper
 
@@ -47,8 +47,11 @@ class Control(Protocol):
     async def read(self, query: Query[A], *, deadline: float) -> A: ...
 
 
-class RotateKind:
-    """The job that rotates the cluster's keyring. It takes no arguments."""
+class RotateKind(JobKind):
+    """The job that rotates the cluster's keyring. It takes no arguments.
+
+    A cancellation leaves the old keys in the keyring. The next rotation retires them.
+    """
 
     name = "keyring.rotate"
 
@@ -111,9 +114,6 @@ class RotateKind:
         job.conclude(
             f"all keys are wrapped with version {version}; older versions were removed from every node's keyring"
         )
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Leaves the old keys in the keyring. The next rotation retires them."""
 
     async def _create_key(self, job: RunningJob, version: int) -> None:
         topology = await self._read_topology()

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.strong_buckets import COPIES
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.regions.failover import job_spec
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
@@ -19,8 +19,8 @@ SETTLE_SECONDS = 5.0
 LOOK_SECONDS = 0.2
 
 
-class RegionRemoveKind:
-    """The `JobKind` that removes a region. It runs in one of the regions that remain."""
+class RegionRemoveKind(JobKind):
+    """The job that removes a region. It runs in one of the regions that remain. A removal is permanent."""
 
     name = "region.remove"
 
@@ -68,9 +68,6 @@ class RegionRemoveKind:
         """Records the region's final state as the job's summary."""
         region = (await self._parts.read_config()).region_by_number(job_spec.spec_of(job).source)
         job.conclude(f"region {region.name} is {region.state.name.lower()}")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Handles the job's cancellation. It undoes nothing, because a removal is permanent."""
 
     async def _check_dangers(self, charter: FederationConfig, region: Region, *, force: bool) -> list[str]:
         """Returns warnings about what could be lost. Without `force`, raises SafetyRefused for the first danger."""

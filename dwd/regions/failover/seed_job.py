@@ -18,7 +18,7 @@ from dwd.base.ids import RegionId
 from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import counted, format_bytes, format_duration
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.objects.read_through import open_seeding
 from dwd.regions.failover import job_spec
 from dwd.regions.failover.context import FailoverContext
@@ -43,8 +43,11 @@ INLINE_OBJECTS_PER_SECOND = 1_200
 """The rate for objects that are small enough to be stored with their metadata."""
 
 
-class SeedKind:
-    """The `JobKind` that waits for a new region's initial copy of the data. It runs in the new region."""
+class SeedKind(JobKind):
+    """The job that waits for a new region's initial copy of the data. It runs in the new region.
+
+    After a cancellation objects continue to arrive, but the region is not marked as ready until the job has run again.
+    """
 
     name = "region.seed"
 
@@ -92,12 +95,6 @@ class SeedKind:
         """Records, as the job's summary, that the region is ready for clients or why it rejects writes."""
         federation = await self._read_federation()
         job.conclude(federation.explain_write_refusal() or f"region {federation.own.name} is ready for clients")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Handles the job's cancellation, which undoes nothing.
-
-        Objects continue to arrive, but the region is not marked as ready until the job has run again.
-        """
 
     async def _estimate(self, federation: Federation, source: Region) -> tuple[int, str]:
         """Returns how many bytes `source` still has to send to this region, and a line for the plan that says so."""

@@ -27,7 +27,7 @@ from dwd.meta.core.shard.replication.commands import Copy
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.trash.commands import DropTrash
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
 from dwd.meta.trash.client import Trash
@@ -60,8 +60,8 @@ class UnknownCopies:
     """
 
 
-class DropCopiesKind:
-    """The `JobKind` that deletes this region's copies of a bucket that has moved to other regions."""
+class DropCopiesKind(JobKind):
+    """The job that deletes this region's copies of a bucket that has moved to other regions."""
 
     name = DROP_COPIES
 
@@ -152,9 +152,6 @@ class DropCopiesKind:
             )
         await self._unknown.remove(bucket)
         job.conclude(f"this region has no copies of bucket {bucket}")
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing, because every copy that was already dropped had been found safe to drop."""
 
     async def count_copies(self, bucket: str) -> int:
         """Returns the number of the bucket's versions stored in this region."""

@@ -68,7 +68,7 @@ from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.sharing import list_other_nodes
 from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ReleaseHold, SetHold, TrimHistory
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.records import zero_padded_name
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -82,11 +82,12 @@ LONG_RUN_SECONDS = 600.0
 """After this long, a run waits for a failed disk or an unmounted target to return, instead of failing at once."""
 
 
-class RunKind:
+class RunKind(JobKind):
     """The backup job.
 
     Its argument `policy` names the backup policy. `full=true` forces a base backup. `automatic=true` marks a backup
     that neither a schedule nor an operator asked for.
+    After a cancellation `HoldSweeper` releases the changelog hold, and the next backup or prune handles the files.
     """
 
     name = RUN_KIND
@@ -261,12 +262,6 @@ class RunKind:
         job.conclude(
             f"Backup {manifest.id} contains {counted(manifest.versions, 'version')} ({held}); {added} written.{caveat}"
         )
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing when the job is cancelled.
-
-        `HoldSweeper` releases the changelog hold, and the next backup or prune handles the files already written.
-        """
 
     async def _start_incremental(
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository

@@ -33,16 +33,17 @@ from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.tree_files import NeededFile, TreeFiles
 from dwd.meta.core.control.job_rows import JobArgument
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 _UNIDENTIFIED = "some of the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
 
 
-class LockKind:
+class LockKind(JobKind):
     """Makes the S3 legal holds on a backup's files match the hold that the repository records when the job runs.
 
     The arguments are `repo`, `backup` (such as "b17"), and `after`. The last says which request started the job ("hold"
     or "release"), but does not decide what the job does.
+    After a cancellation, the next verification or prune starts a job for the remaining files.
     """
 
     name = LOCK_KIND
@@ -93,9 +94,6 @@ class LockKind:
         job.conclude(
             f"The target has a legal hold on {counted(lock.value.files, 'file') if lock else 'no files'} for b{number}."
         )
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing on cancellation. The next verification or prune starts a job for the remaining files."""
 
 
 async def _lock_files(job: RunningJob, repository: Repository, number: int) -> TargetLock:

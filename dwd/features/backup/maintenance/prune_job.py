@@ -59,7 +59,7 @@ from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.targets.s3 import finish_interrupted_writes
 from dwd.features.backup.repository.tree_files import TreeFiles
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 _log = structlog.get_logger("dwd.dr")
 
@@ -68,8 +68,11 @@ _SWEPT = re.compile(r"(trees|pages|control|packs|partial)/[0-9a-f]{32,64}(\.(roo
 _BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
 
 
-class PruneKind:
-    """The prune job. It takes `repo`, and `forget` (such as "b3,b4") to remove backups regardless of retention."""
+class PruneKind(JobKind):
+    """The prune job. It takes `repo`, and `forget` (such as "b3,b4") to remove backups regardless of retention.
+
+    After a cancellation, the next prune deletes the files marked for removal. The repository lock ends with the job.
+    """
 
     name = PRUNE_KIND
 
@@ -167,12 +170,6 @@ class PruneKind:
         async for gap in gaps(dr, name).each():
             if gap.value.since < oldest.get(gap.value.policy, 0):
                 await gaps(dr, name).remove(gap.name, fence=job.fence)
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing when the job is cancelled.
-
-        The next prune deletes the files marked for removal, and the repository lock ends with the job.
-        """
 
     async def _warn_if_unverified(self, name: str, chain: Chain) -> tuple[str, ...]:
         """Returns a warning if the content of some backup has not been verified."""

@@ -54,7 +54,7 @@ from dwd.features.backup.repository.sizes import ARCHIVED
 from dwd.features.backup.repository.targets.port import OverwritingTarget
 from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.meta.core.fencing import FENCED
-from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 
 _log = structlog.get_logger("dwd.dr")
 
@@ -83,8 +83,11 @@ class Cursor:
     """The part of `read_bytes` that a sample passed over, because it is in an archive storage class."""
 
 
-class BackupVerifyKind:
-    """The verification job, which takes `repo`, `depth` and `timeout`. It fails unless the result is SUCCESSFUL."""
+class BackupVerifyKind(JobKind):
+    """The verification job, which takes `repo`, `depth` and `timeout`. It fails unless the result is SUCCESSFUL.
+
+    After a cancellation, the result of the previous verification stays.
+    """
 
     name = "backup.verify"
 
@@ -120,9 +123,6 @@ class BackupVerifyKind:
         """Concludes the job with the summary that its run recorded."""
         last = await verification_records(self._dr, job.arguments["repo"]).find(_get_depth(job.arguments))
         job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Does nothing when the job is cancelled, so the result of the previous verification stays."""
 
 
 class _Verification:
