@@ -210,10 +210,6 @@ class Latencies:
         record.probe_due = now + PROBE_SECONDS
         return True
 
-    def count_in_flight(self, device: DeviceId) -> int:
-        record = self._records.get(device)
-        return 0 if record is None else record.inflight
-
     def get_load(self, device: DeviceId, weight: float) -> Load:
         record = self._records.get(device)
         if record is None:

@@ -11,7 +11,7 @@ from hashlib import sha256
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.events import TEXT_BYTES_MAX
 from dwd.base.formats.classification import CLASSIFICATION
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import decode_rules
 from dwd.base.redaction import redact_text
@@ -194,9 +194,3 @@ async def set_versioning(
         raise InvalidArgument("objects.versioning", "once enabled, versioning can be suspended but not turned off")
     status = ENABLED if versioning is Versioning.ENABLED else SUSPENDED
     await set_document(context, caller, bucket, VERSIONING, status, deadline=deadline)
-
-
-def require_control_version(context: Context, version: int) -> None:
-    """Raises Unavailable unless the control group has been upgraded to `version` or later."""
-    if context.meta.version(CONTROL_GROUP) < version:
-        raise upgrade_pending_error()

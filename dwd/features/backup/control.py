@@ -158,7 +158,7 @@ class ControlReader:
         elif changes.entities:
             rest = replace(rest, entities=await run_in_steps(_update_entities(view, rest.entities, changes.entities)))
         if "records" in changed:
-            rest = replace(rest, records=await _read_changed_records(dr, self._records))
+            rest = replace(rest, records=await snapshot_records(dr, self._records))
         self._rest, self._rest_revisions, self._entities_position = rest, revisions, changes.position
         return replace(
             rest,
@@ -212,16 +212,11 @@ async def _snapshot_keys(dr: DrContext) -> SavedControl:
     )
 
 
-async def snapshot_records(dr: DrContext) -> SavedRecords:
+async def snapshot_records(dr: DrContext, known: _RecordsByKind) -> SavedRecords:
     """Returns the records that features keep in the control state, such as backup policies, from the local replica.
 
-    The result also lists what a backup leaves out.
+    The result also lists what a backup leaves out. Unchanged kinds are taken from `known`, which is updated.
     """
-    return await _read_changed_records(dr, {})
-
-
-async def _read_changed_records(dr: DrContext, known: _RecordsByKind) -> SavedRecords:
-    """Works like `snapshot_records`, but takes the kinds that have not changed from `known`, which it updates."""
     _ = await load_kinds()
     records, left_out = list[SavedRecord](), list(_list_omissions(dr.meta.view))
     for kind, rule in collect_saved_kinds().items():

@@ -42,8 +42,6 @@ def build_status(state: State) -> NodeStatus:
         last_term=state.log.last_term,
         last_stamp=state.log.last_stamp,
         configuration=state.configuration,
-        configuration_index=state.configurations.index,
-        configuration_pending=state.configurations.index > state.commit,
         tail_doubt=state.doubt is not None,
         uncommitted_bytes=state.uncommitted_bytes if state.role is Role.LEADER else 0,
         witness=state.witness,

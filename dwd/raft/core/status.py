@@ -55,9 +55,6 @@ class NodeStatus:
     last_term: Term
     last_stamp: Stamp = Stamp(0)
     configuration: Configuration
-    configuration_index: LogIndex = LogIndex(0)
-    configuration_pending: bool = False
-    """The entry at `configuration_index` is not committed yet."""
     tail_doubt: bool
     """Whether a crash may have removed entries that this replica acknowledged from the end of its log.
 

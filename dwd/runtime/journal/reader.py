@@ -19,10 +19,9 @@ OPEN_FILES_MAX = 64
 class JournalReader:
     """A thread-safe reader that keeps the most recently used segment files open."""
 
-    def __init__(self, files: Files, path: Callable[[int], Path], *, open_files_max: int = OPEN_FILES_MAX) -> None:
+    def __init__(self, files: Files, path: Callable[[int], Path]) -> None:
         self._files = files
         self._path = path
-        self._open_files_max = open_files_max
         self._open: OrderedDict[int, File] = OrderedDict()
         self._lock = threading.Lock()
 
@@ -67,7 +66,7 @@ class JournalReader:
             return file
         file = self._files.open(self._path(segment))
         self._open[segment] = file
-        if len(self._open) > self._open_files_max:
+        if len(self._open) > OPEN_FILES_MAX:
             _, oldest = self._open.popitem(last=False)
             _close(oldest)
         return file

@@ -67,24 +67,17 @@ class GroupCommitWriter:
         name: str,
         on_fatal: Callable[[DwError], None],
         queue_bytes_max: int = QUEUE_BYTES_MAX,
-        queue_frames_max: int = QUEUE_FRAMES_MAX,
         batch_bytes_target: int = BATCH_TARGET_BYTES,
         start_worker: StartWorker = start_thread,
     ) -> None:
         """Starts the worker. If a sync fails, `on_fatal` is called once, on the event loop."""
         usable_bytes = appender.policy.segment_bytes - HEADER_BYTES
-        if (
-            batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > usable_bytes
-            or queue_frames_max > QUEUE_FRAMES_MAX
-        ):
-            raise InvalidArgument(
-                "journal.limits", "the largest batch must fit in a segment, and its frames in one batch"
-            )
+        if batch_bytes_target + BATCH_HEADER_BYTES + BATCH_ALIGNMENT > usable_bytes:
+            raise InvalidArgument("journal.limits", "the largest batch must fit in a segment")
         self._appender = appender
         self._name = name
         self._on_fatal = on_fatal
         self._queue_bytes_max = queue_bytes_max
-        self._queue_frames_max = queue_frames_max
         self._batch_bytes_target = batch_bytes_target
         self._queued_bytes = 0
         self._queued_frames = 0
@@ -139,9 +132,7 @@ class GroupCommitWriter:
             raise self._terminal_error
         if not frames or size > self._batch_bytes_target or any(frame_bytes(f) > FRAME_BYTES_MAX for f in frames):
             raise InvalidArgument("journal.append_size", f"invalid append size: {len(frames)} frames, {size} bytes")
-        if self._queued_bytes + size > self._queue_bytes_max or (
-            self._queued_frames + len(frames) > self._queue_frames_max
-        ):
+        if self._queued_bytes + size > self._queue_bytes_max or self._queued_frames + len(frames) > QUEUE_FRAMES_MAX:
             raise Busy("journal.queue_full", f"journal {self._name} has {self._queued_bytes} bytes waiting")
 
     def _commit_queued(self, first: _Submission | None, more: Callable[[], _Submission | None]) -> bool:

@@ -3,7 +3,7 @@
 A check is a function without arguments that returns why it fails, or "" when all is well. It must answer at once from
 what is already known: probes come every few seconds and must not wait for a peer or a disk.
 
-* live: the process can still do its work. Failing means only a restart helps.
+* live: the process answers. It has no checks. No answer means that only a restart helps.
 * started: this node has reached its cluster and answers requests, even if it is being drained.
 * ready: this node should be sent requests. Failing means wait, or ask another node.
 """
@@ -49,13 +49,8 @@ class Health:
     """The checks of one node."""
 
     def __init__(self) -> None:
-        self._live: dict[str, Check] = {}
         self._started: dict[str, Check] = {}
         self._ready: dict[str, Check] = {}
-
-    def add_liveness_check(self, name: str, check: Check) -> None:
-        """Adds a check to all three probes. Raises InvariantViolation if the name is taken."""
-        self._add(self._live, name, check)
 
     def add_startup_check(self, name: str, check: Check) -> None:
         """Adds a check to the probes `started` and `ready`. Raises InvariantViolation when the name is taken."""
@@ -66,17 +61,17 @@ class Health:
         self._add(self._ready, name, check)
 
     def live(self) -> HealthReport:
-        """Runs the liveness checks."""
-        return _run_checks(self._live)
+        """Always passes, because a process that can answer is alive."""
+        return HealthReport(results=())
 
     def check_startup(self) -> HealthReport:
-        return _run_checks(self._live | self._started)
+        return _run_checks(self._started)
 
     def check_readiness(self) -> HealthReport:
-        return _run_checks(self._live | self._started | self._ready)
+        return _run_checks(self._started | self._ready)
 
     def _add(self, checks: dict[str, Check], name: str, check: Check) -> None:
-        if name in self._live or name in self._started or name in self._ready:
+        if name in self._started or name in self._ready:
             raise InvariantViolation(f"duplicate health check name {name}")
         checks[name] = check
 

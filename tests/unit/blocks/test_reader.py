@@ -42,7 +42,7 @@ async def test_no_request_counts_as_under_way_when_its_reader_left_at_any_moment
                 await asyncio.sleep(0.0002)
             reading.cancel()
             await asyncio.wait({reading})
-            assert not any(store.latencies.count_in_flight(device) for device in cluster.topology.views)
+            assert not any(store.latencies.standing(device).inflight for device in cluster.topology.views)
 
 
 async def test_a_busy_device_is_not_taken_for_a_broken_one_when_it_refuses_reads(

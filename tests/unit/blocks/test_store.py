@@ -262,7 +262,7 @@ async def test_nothing_stays_under_way_when_the_caller_goes_away(tmp_path: Path)
             await writing
         store = cluster.stores[NodeId(1)]
         assert len(store.leftovers) == 6
-        assert not any(store.latencies.count_in_flight(device) for device in cluster.topology.views)
+        assert not any(store.latencies.standing(device).inflight for device in cluster.topology.views)
 
 
 async def test_giving_up_goes_on_when_the_layout_of_a_block_is_not_known_any_more(tmp_path: Path) -> None:

@@ -51,9 +51,9 @@ async def test_declaration_alone_backs_up_a_record_and_blocks_a_rollback(
     monkeypatch.setitem(lazy._loaded, "notes:KINDS", (kind,))
     async with dr_node(tmp_path) as node:
         await node.parts.records("note", dict).put("a", {})
-        assert (await snapshot_records(node.parts)).records == ()
+        assert (await snapshot_records(node.parts, {})).records == ()
         monkeypatch.setattr(KINDS, "registered", [*KINDS.registered, KINDS.add("notes:KINDS")])
-        assert [record.path for record in (await snapshot_records(node.parts)).records] == ["note/a"]
+        assert [record.path for record in (await snapshot_records(node.parts, {})).records] == ["note/a"]
         guard = RollbackGuard(AsyncMock(), node.parts)
         assert await guard.way_back(20) == ()
         with pytest.raises(SafetyRefused, match="note a is new"):

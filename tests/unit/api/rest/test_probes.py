@@ -22,12 +22,12 @@ async def running() -> AsyncIterator[Rest]:
 
 @pytest.mark.parametrize(
     ("wrong", "live", "ready"),
-    [({}, 200, 200), ({"leader": "nobody leads"}, 200, 503), ({"loop": "it hangs"}, 503, 503)],
+    [({}, 200, 200), ({"leader": "nobody leads"}, 200, 503), ({"loop": "it hangs"}, 200, 503)],
 )
 async def test_probe_fails_with_its_reasons_when_a_check_does(
     running: Rest, wrong: dict[str, str], live: int, ready: int
 ) -> None:
-    running.health.add_liveness_check("loop", lambda: wrong.get("loop", ""))
+    running.health.add_startup_check("loop", lambda: wrong.get("loop", ""))
     running.health.add_readiness_check("leader", lambda: wrong.get("leader", ""))
     for path, expected in (("/health/live", live), ("/health/ready", ready)):
         answer = await running.call("GET", path, token="")

@@ -180,7 +180,7 @@ async def test_backup_has_a_kind_that_nobody_declared_to_it(tmp_path):
         await writer(LATEST, node.parts).put("a", Letters("a"), secret=b"secret")
         with pytest.raises(InvalidArgument, match="would exceed"):
             await writer(LATEST, node.parts).put("b", Letters("b" * VALUE_BYTES_MAX))
-        saved = (await snapshot_records(node.parts)).records
+        saved = (await snapshot_records(node.parts, {})).records
         assert [(record.path, record.secret) for record in saved] == [(LATEST.build_path("a"), b"secret")]
 
 

@@ -14,30 +14,22 @@ def fine() -> str:
 
 def test_both_probes_pass_when_nothing_is_wrong() -> None:
     health = Health()
-    health.add_liveness_check("loop", fine)
+    health.add_startup_check("loop", fine)
     health.add_readiness_check("leader", fine)
     assert health.live().passed
     assert health.check_readiness().passed
     assert [result.name for result in health.check_readiness().results] == ["leader", "loop"]
-    assert [result.name for result in health.live().results] == ["loop"]
 
 
 def test_node_stays_live_when_only_readiness_fails() -> None:
     health = Health()
-    health.add_liveness_check("loop", fine)
+    health.add_startup_check("loop", fine)
     health.add_readiness_check("leader", lambda: "no leader of group 1 for 3 s")
     assert health.live().passed
     report = health.check_readiness()
     assert not report.passed
     assert report.reasons == ("leader: no leader of group 1 for 3 s",)
     assert CheckResult(name="loop", reason="") in report.results
-
-
-def test_node_is_not_ready_when_not_live() -> None:
-    health = Health()
-    health.add_liveness_check("journal", lambda: "fdatasync failed")
-    assert not health.live().passed
-    assert not health.check_readiness().passed
 
 
 def test_check_fails_with_its_error_when_it_raises() -> None:
@@ -60,7 +52,7 @@ def test_answer_follows_the_state_when_it_changes() -> None:
 
 def test_name_is_refused_when_either_probe_has_it() -> None:
     health = Health()
-    health.add_liveness_check("loop", fine)
+    health.add_startup_check("loop", fine)
     with pytest.raises(InvariantViolation):
         health.add_readiness_check("loop", fine)
 
