@@ -29,6 +29,7 @@ _NEIGHBORS = (
     ".minio",
     ".as-minio",
     ".key-id",
+    ".key-digest",
 )
 """What `dwd init` and `dwd quickstart` put beside identity_dir. See `dwd.node.setup.quickstart`."""
 _CONTEXT = b"metadata copy: node files"

@@ -13,19 +13,18 @@ from pathlib import Path
 
 import structlog
 
-from dwd.api.admin import deleted_keys, remotes, users
+from dwd.api.admin import remotes
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.exits import Exit, exit_code
 from dwd.base.notifications import MINIO_WEBHOOK
-from dwd.net.keys.access_keys import AccessKey
-from dwd.node.config.quickstart_variables import APPLY, KEY_SECRET
+from dwd.node.config.quickstart_variables import APPLY
 from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
+from dwd.node.setup.given_key import set_given_key
 from dwd.node.setup.initialise import FIRST_USER
 from dwd.node.setup.owner_certificate import renew_owner_certificate
-from dwd.node.setup.quickstart import read_env_key_id, record_env_key_id, write_key_files
 from dwd.objects.values import Caller
 from dwd.regions.approval_delay import read_delay_seconds
 
@@ -51,12 +50,8 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
         try:
             if desired.file is not None:
                 await _apply_file(context, settings, desired.file, folder / ".apply")
-            if desired.key is not None and await _is_revoked(context, desired.key):
-                hint = f"put a new secret in {KEY_SECRET}, or for `dwd server` in MINIO_ROOT_PASSWORD"
-                _log.warning("the key was not set up, because its secret was revoked", key=desired.key.id, hint=hint)
-            elif desired.key is not None:
-                await _set_key(context, folder, desired.key)
-                await asyncio.to_thread(write_key_files, folder, settings, desired.key)
+            if desired.key is not None:
+                await set_given_key(context, folder, settings, desired.key)
             await _create_buckets(context, desired.buckets)
             if desired.webhooks is not None:
                 await _set_webhooks(context, desired.webhooks)
@@ -100,38 +95,6 @@ async def _run_dwctl(*arguments: str) -> int:
         with suppress(ProcessLookupError):
             child.kill()
         await child.wait()
-
-
-async def _is_revoked(context: AdminContext, key: AccessKey) -> bool:
-    """Returns whether an operator has deleted this key, and has not created it again."""
-    with suppress(NotFound, AlreadyExists):
-        if await users.matches_key_secret(context, key.id, key.secret):
-            return False
-    await context.meta.refresh_view(deadline=context.deadline())
-    return deleted_keys.is_revoked(context.meta.view, context.keyring(), key.id, key.secret)
-
-
-async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
-    """Creates the requested access key, and deletes the key that the environment specified at an earlier start.
-
-    A key's ID is saved to a file before the key is created. A later start can then find the key, even after a crash.
-    """
-    own_ids = {row.access_key for row in (await users.read_user(context, FIRST_USER)).keys}
-    is_current = False
-    with suppress(NotFound):
-        is_current = await users.matches_key_secret(context, key.id, key.secret)
-        if key.id not in own_ids:
-            raise Conflict(
-                "quickstart.key_taken", "the key in the variables is another user's", hint="choose another ID"
-            )
-    stale_ids = {await asyncio.to_thread(read_env_key_id, folder)} - {key.id}
-    if not is_current:
-        stale_ids.add(key.id)
-    for stale_id in stale_ids & own_ids:
-        await users.delete_access_key(context, stale_id, revoke=False)  # the variables may be changed back
-    await asyncio.to_thread(record_env_key_id, folder, key.id)
-    if not is_current:
-        await users.create_access_key(context, FIRST_USER, given=key)
 
 
 async def _set_webhooks(context: AdminContext, webhooks: tuple[remotes.RemoteSpec, ...]) -> None:

@@ -6,6 +6,7 @@
     .minio       present if the store was created with --minio-compatible
     .as-minio    present if the store was created to stand in for MinIO
     .key-id      the ID of the access key last specified in the environment
+    .key-digest  a digest of that key, which shows whether the environment has changed
     identity/ data/
 
 Every step is idempotent, so an interrupted first start can be run again.
@@ -41,7 +42,7 @@ from dwd.runtime.system_errors import translate_os_error
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
 AS_MINIO_MARK = ".as-minio"
-GIVEN_KEY_ID = ".key-id"
+GIVEN_KEY_ID, GIVEN_KEY_DIGEST = ".key-id", ".key-digest"
 
 
 def default_folder(environment: Mapping[str, str]) -> Path:

@@ -3,7 +3,8 @@
 A child key is created with its parent's policy and no later expiry. Neither can change while the parent keeps its
 secret. A child key has no children of its own.
 
-Invariant: a child key works only while its parent exists, is enabled and has the same secret.
+Invariant: a child key works only while its parent exists, is enabled and has the same secret. Only a new secret
+from the server's variables takes the children along.
 """
 
 from __future__ import annotations

@@ -11,6 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from structlog.testing import capture_logs
 
+from dwd.api.admin import users
 from dwd.api.admin.kinds.users import KeyHandler, UserHandler
 from dwd.base.cluster_file.problems import SECRET
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
@@ -18,11 +19,14 @@ from dwd.features.apply.api import servicer
 from dwd.features.apply.planner import Plan
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
-from dwd.meta.core.control.rows import Role
+from dwd.meta.core.control.iam.details import PARENT
+from dwd.meta.core.control.iam.entities import Entity
+from dwd.meta.core.control.rows import Role, Standing
 from dwd.net.keys.access_keys import AccessKey
 from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
 from dwd.node.setup.provisioning import provision
+from dwd.objects.iam.child_keys import build_parent_reference, is_parent_active
 from dwd.pb.admin.v1.cluster_file_pb2 import ClusterFileRequest
 from tests.support.fakes.iam import World, serving
 from tests.support.fakes.object_node import object_node
@@ -34,6 +38,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         await world.admin("CreateUser", name=FIRST_USER)
         await world.key(FIRST_USER, id="APP", secret="first secret")
         world.context.role_of = lambda _: Role.ADMIN
+        world.context.cluster, world.context.node, world.context.note_event = "c", 1, Mock()
         yield world
 
 
@@ -102,6 +107,30 @@ async def test_quickstart_leaves_a_deleted_key_deleted_until_it_has_a_new_secret
     assert "revoked" in str(logs)
     assert "first secret" not in str(logs)
     assert await start("new secret") == await start("first secret") == ("new secret", True)
+
+
+async def test_variables_change_the_key_only_when_they_change_and_keep_its_children(
+    world: World, tmp_path: Path
+) -> None:
+    async def start(region: str, key_id: str, secret: str) -> None:
+        await provision(tmp_path / region, None, DesiredState(key=AccessKey(id=key_id, secret=secret)), world.context)
+
+    view, audit = world.context.meta.view, world.context.note_event
+    child = await users.create_access_key(world.context, FIRST_USER, parent=build_parent_reference(view, "APP"))
+    for region in ("eu", "us"):
+        await start(region, "APP", "first secret")
+    assert not audit.called
+    await start("eu", "APP", "second secret")
+    await start("us", "APP", "first secret")
+    assert await read_key(world) == ("second secret", True)
+    assert is_parent_active(view, view.iam_attributes(Entity.KEY, child.id)[PARENT])
+    await world.admin("SetAccessKey", id="APP", enabled=False)
+    await start("eu", "NEW", "third secret")
+    await start("us", "APP", "first secret")
+    standings = {row.access_key: row.standing for row in (await users.read_user(world.context, FIRST_USER)).keys}
+    assert standings == {child.id: Standing.ENABLED, "NEW": Standing.DISABLED}
+    assert view.iam_attributes(Entity.KEY, child.id)[PARENT] == build_parent_reference(view, "NEW")
+    assert [(call.args[0].before, call.args[0].after) for call in audit.mock_calls] == [("APP", "APP"), ("APP", "NEW")]
 
 
 @pytest.mark.parametrize("step", ["DeleteAccessKey", "SetAccessKey"])
