@@ -219,7 +219,6 @@ def test_policy_that_cannot_be_honored_is_named_and_nothing_changes(sides: Sides
     refused = sides.migrate("--yes")
     assert (refused.code, refused.json["error"]["code"]) == (4, "migrate.omissions")
     assert "pass --yes" in sides.migrate("--accept-omissions").err
-    assert "does not list a/b" in planned["notes"][-1]
     assert "s3cr3t" not in json.dumps(planned) + refused.err
     assert sides.node.dwctl("bucket", "list").good().json["buckets"] == []
 
@@ -272,7 +271,7 @@ def test_mirror_follows_and_the_end_proves_every_version(sides: Sides) -> None:
     old.delete_object(Bucket="queue", Key="policy.json")
     new.put_object(Bucket="public", Key="test", Body=b"written too early")
     refused = sides.migrate("--yes", "--accept-omissions", "--finish").json["error"]["message"]
-    for cause in ("but still serves it", "public: 1 version differs: 'test'", "queue: it is empty in MinIO"):
+    for cause in ("MinIO hides it", "public: 1 version differs: 'test'", "queue: it is empty in MinIO"):
         assert cause in refused
     assert new.list_objects_v2(Bucket="paused", Prefix="a/")["KeyCount"] == 1
     old.delete_object(Bucket="paused", Key="a", VersionId="null")
@@ -419,6 +418,24 @@ def test_deleted_key_returns_to_regions_only_with_a_new_secret(sides: Sides) -> 
     moved = sides.migrate(*chosen, "--yes").good().json
     assert moved["additions"] == {}
     assert any(one.startswith("key narrow: it was deleted here") for one in moved["omissions"])
+
+
+def test_objects_that_minio_does_not_list_are_named_until_they_are_renamed(sides: Sides) -> None:
+    old, hidden = sides.clients()[0], ["a/b", "x/1/deep/er/c", "x/[2]*/d"]
+    old.create_bucket(Bucket="nested")
+    for key in (*hidden, "a", "x/1", "x/[2]*", "x/3", "y/1", "y/2/e", "z"):
+        old.put_object(Bucket="nested", Key=key, Body=b"x")
+    sides.minio.export()
+    chosen = ("--yes", "--accept-omissions", "--keep-user=yardstick", "--bucket=nested", "--finish")
+    error = sides.migrate(*chosen).json["error"]
+    job = error["hint"].split("bucket compare ")[1].partition("`")[0]
+    compared = sides.node.dwctl("bucket", "compare", job).out
+    assert "3 versions differ: 'a/b': MinIO hides it" in error["message"]
+    assert all(key in compared for key in hidden)
+    for number, key in enumerate(hidden):
+        old.copy_object(Bucket="nested", Key=f"renamed-{number}", CopySource={"Bucket": "nested", "Key": key})
+        old.delete_object(Bucket="nested", Key=key)
+    assert sides.migrate(*chosen).good().json["buckets"]["nested"].endswith("are identical in nested")
 
 
 def test_bucket_that_came_from_another_address_is_not_taken_for_finished(sides: Sides) -> None:

@@ -25,10 +25,6 @@ from dwd.base.units import counted, join_first_few
 
 app = typer.Typer(no_args_is_help=True)
 MIRROR_SECONDS = 10
-UNLISTED = (
-    "MinIO does not list a/b while a is an object or a delete marker, so such objects are not copied; "
-    "docs/how-to/migrate-minio.md shows how to find them"
-)
 OPTIONS = (
     "finish",
     "bucket",
@@ -102,7 +98,6 @@ def minio(
     if unlisted := sorted(chosen.keys() - at_source - earlier):
         next_step = "check its address and key, or export again"
         plan.omissions.append(f"the buckets {join_first_few(unlisted)}, which {remote} does not list; {next_step}")
-    plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {join_first_few(missing)}, which are not in the export; export again")
     next_step = "verify them, and end the bucket mirrors" if options.finish else "and mirror them"
@@ -180,7 +175,7 @@ def _finish_migration(
     done += f"; {len(incomplete)} accepted with differences" if incomplete else ""
     rest = f"; not yet: {join_first_few(left)}" if left else ""
     next_step = _describe_incomplete(transfers) or "next: give their applications the address of this cluster"
-    return f"{done}{rest}\nwarning: {UNLISTED}\n{next_step}"
+    return f"{done}{rest}\n{next_step}"
 
 
 def _describe_incomplete(transfers: Transfers) -> str:

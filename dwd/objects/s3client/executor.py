@@ -74,6 +74,10 @@ class RequestExecutor:
         executor.version = version
         return executor
 
+    def without_bucket(self) -> RequestExecutor:
+        """Returns an executor whose requests have a path on the server in place of a key."""
+        return RequestExecutor(self._server, self._credentials, self._place, "")
+
     async def ask(self, request: Request) -> Answer:
         """Sends the request with retries, and returns the whole response.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Sequence
 
 from dwd.base.errors import DwError
@@ -20,6 +21,8 @@ class HttpVersions:
 
     def __init__(self, bucket: HttpBucket) -> None:
         self.bucket = bucket
+        self.is_minio = False
+        """Whether the last page came from MinIO. Behind a proxy, only the form of its host ID shows that."""
 
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion], None]:
         """Lists the versions of the keys that follow `after`, one page at a time."""
@@ -28,6 +31,8 @@ class HttpVersions:
         guard = LoopGuard(position)
         while True:
             answer = await self.bucket.executor.ask(Request(method="GET", query=(*query, *position)))
+            server, host_id = answer.headers.get("server", ""), answer.headers.get("x-amz-id-2", "")
+            self.is_minio = server.startswith("MinIO") or re.fullmatch("[0-9a-f]{64}", host_id) is not None
             versions, position = await run_in_steps(read_history(answer.document))
             yield [version for version in versions if version.key != after]
             if not position:

@@ -254,7 +254,7 @@ async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_
         raise Conflict("transfer.source_changing", message, hint="stop its writers, and run the command again")
     if tally.failed:
         raise _build_incomplete_error(job, tally, sweep)
-    _record_summary(job, target, tally, sweep.noun)
+    _record_summary(job, target, tally, sweep)
 
 
 async def _repeat_sweep(job: RunningJob, sweep: Sweep) -> SweepProgress:
@@ -292,13 +292,13 @@ def _describe_listing(job: RunningJob) -> str:
     return f"list them with `dwctl bucket compare {job_name(job.id)}`"
 
 
-def _record_summary(job: RunningJob, target: str, tally: SweepProgress, noun: str) -> None:
-    size = format_bytes(tally.bytes)
+def _record_summary(job: RunningJob, target: str, tally: SweepProgress, sweep: Sweep) -> None:
+    size, noun = format_bytes(tally.bytes), sweep.noun
     detail = f"({size}) that the source lists" if noun == "version" else f"({size})"  # MinIO does not list all
     copied = counted(tally.objects - tally.kept, f"{noun} {detail} is", f"{noun}s {detail} are", commas=True)
     same = f"{copied} identical in {target}"
     newer = counted(tally.kept, "is newer in the target and was", "are newer in the target and were", commas=True)
     skipped = f"; {newer} skipped: {_join_failures(tally)}" if tally.kept else ""
     changed = f"; {tally.changed:,} of them changed during the last pass" if tally.changed else ""
-    is_partial = job.arguments.get(VERSIONS) == "no"
-    job.conclude(same + ("; old versions and locks were left out" if is_partial else "") + changed + skipped)
+    partial = "; old versions and locks were left out" if job.arguments.get(VERSIONS) == "no" else ""
+    job.conclude(same + partial + changed + skipped + sweep.caveat)

@@ -89,6 +89,8 @@ class Sweep:
     noun = "object"
     marks_copies = False
     """Whether copies get a mirror's mark."""
+    caveat = ""
+    """What the sweep could not check, as an ending for the job's summary."""
     extra_failures = 0
     """How many failures of the last `run` concern something that only the target has."""
 

@@ -17,6 +17,7 @@ from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.core.differences import Difference, DifferenceKind
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.differences import Position
+from dwd.objects.transfer.hidden_keys import find_hidden_keys
 from dwd.objects.transfer.histories import read_key_histories, read_next_keys
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
 from dwd.objects.transfer.version_sweep import (
@@ -61,6 +62,8 @@ class VersionComparison:
         if self._options.verifies:
             copied = (copy for copy in planned if copy.is_copied and not copy.source.marker)
             await for_each_concurrent(copied, compare_metadata, at_once=VERSIONS_AT_ONCE)
+            hidden = await find_hidden_keys(self._remote, list(source), after=after) or {}
+            differences += [Difference(key=key, kind=DifferenceKind.MISSING, reason=why) for key, why in hidden.items()]
         differences.sort(key=lambda difference: (difference.key, difference.version))
         return differences, replace(position, after=next(reversed(source)))
 

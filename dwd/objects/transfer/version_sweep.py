@@ -33,6 +33,7 @@ from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import is_newer
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
+from dwd.objects.transfer.hidden_keys import find_hidden_keys
 from dwd.objects.transfer.histories import read_key_histories, read_key_history, read_next_keys
 from dwd.objects.transfer.own_bucket import to_remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
@@ -45,6 +46,7 @@ LOCK_SAMPLES = 8
 WRITTEN_TWICE = "it was written here, and later in the source"
 WRITTEN_HERE = "it was written here, not in the source"
 DELETED_THERE = "it was deleted in the source, and is kept here"
+NOT_SEARCHED = "; MinIO may hide more below other objects, and finding them needs admin:InspectData"
 TOO_MANY_VERSIONS = f"it has over {IMPORTED_VERSIONS_MAX:,} versions"
 
 
@@ -151,6 +153,10 @@ class VersionSweep(Sweep):
         not_copied = len(self._failures) - prior_failures
         compared = [copy for copy in planned if self._options.verifies and copy.is_copied]
         edited = await self._apply_to_all([copy for copy in compared if not copy.source.marker], self._update_metadata)
+        if self._options.verifies:
+            hidden = await find_hidden_keys(self._remote, list(page), after=self.tally.after)
+            self._failures += [FailedObject(key=key, why=why) for key, why in sorted((hidden or {}).items())]
+            self.caveat = NOT_SEARCHED if hidden is None else self.caveat
         self._told = tuple(self._uploads.values())
         self.tally = replace(
             self._flush_failures(counted=len(newer) + not_copied).with_uploads(self._told),

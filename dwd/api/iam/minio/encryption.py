@@ -1,27 +1,23 @@
 """Encrypts and decrypts the bodies of admin calls with a key that is derived from the caller's secret.
 
-    salt (32) | algorithm (1) | nonce (8) | chunk | chunk | ...
-
-A chunk is up to 16 KiB of ciphertext and a tag of 16 bytes. Its nonce ends in its number, from 1, as four little-endian
-bytes. Its associated data is a byte that marks the last chunk, and the tag of an empty chunk with number 0.
+salt (32) | algorithm (1) | nonce (8) | a stream of `dwd.base.formats.sio`
 """
 
 from __future__ import annotations
 
 import hashlib
 import secrets
-from collections.abc import Iterator
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 
 from dwd.api.iam.parameters import validation_error
-from dwd.base.units import KIB
+from dwd.base.formats.sio import NONCE_BYTES, TAG_BYTES, decrypt_stream, encrypt_stream
 
 ARGON2_AES, ARGON2_CHACHA, PBKDF2_AES = range(3)
-_SALT_BYTES, _NONCE_BYTES, _TAG_BYTES, _KEY_BYTES, _CHUNK_BYTES = 32, 8, 16, 32, 16 * KIB
-_HEADER_BYTES = _SALT_BYTES + 1 + _NONCE_BYTES
+_SALT_BYTES, _KEY_BYTES = 32, 32
+_HEADER_BYTES = _SALT_BYTES + 1 + NONCE_BYTES
 _ARGON2_KIB, _PBKDF2_ROUNDS = 64 * 1_024, 8_192
 _HINT = "send it with mc or one of MinIO's admin SDKs"
 
@@ -33,7 +29,7 @@ class BodyCipher:
         """Takes the salt and the algorithm from the encrypted request, if there is one. Raises InvalidArgument."""
         if request is None:
             salt, algorithm = secrets.token_bytes(_SALT_BYTES), ARGON2_AES
-        elif len(request) < _HEADER_BYTES + _TAG_BYTES or request[_SALT_BYTES] > PBKDF2_AES:
+        elif len(request) < _HEADER_BYTES + TAG_BYTES or request[_SALT_BYTES] > PBKDF2_AES:
             raise validation_error("the body is not encrypted in a known format", _HINT)
         else:
             salt, algorithm = request[:_SALT_BYTES], request[_SALT_BYTES]
@@ -46,21 +42,12 @@ class BodyCipher:
         self._aead = ChaCha20Poly1305(key) if algorithm == ARGON2_CHACHA else AESGCM(key)
 
     def encrypt(self, plain: bytes) -> bytes:
-        nonce = secrets.token_bytes(_NONCE_BYTES)
-        chunks = self._split(nonce, plain, _CHUNK_BYTES)
-        return self._prefix + nonce + b"".join(self._aead.encrypt(*chunk) for chunk in chunks)
+        nonce = secrets.token_bytes(NONCE_BYTES)
+        return self._prefix + nonce + encrypt_stream(self._aead, nonce, plain)
 
     def decrypt(self, body: bytes) -> bytes:
         """Returns the plaintext. Raises InvalidArgument if the body is damaged, cut short or for another secret."""
-        chunks = self._split(body[len(self._prefix) : _HEADER_BYTES], body[_HEADER_BYTES:], _CHUNK_BYTES + _TAG_BYTES)
         try:
-            return b"".join(self._aead.decrypt(*chunk) for chunk in chunks)
+            return decrypt_stream(self._aead, body[len(self._prefix) : _HEADER_BYTES], body[_HEADER_BYTES:])
         except InvalidTag:
             raise validation_error("the body cannot be decrypted with the caller's secret", _HINT) from None
-
-    def _split(self, nonce: bytes, data: bytes, size: int) -> Iterator[tuple[bytes, bytes, bytes]]:
-        """Yields each chunk's nonce, content and associated data."""
-        tag = self._aead.encrypt(nonce + bytes(4), b"", None)
-        for number, start in enumerate(range(0, len(data) or 1, size), 1):
-            mark = b"\x80" if start + size >= len(data) else b"\x00"
-            yield nonce + number.to_bytes(4, "little"), data[start : start + size], mark + tag
