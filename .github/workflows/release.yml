@@ -1,4 +1,4 @@
-# Builds and starts the image on each architecture, then publishes both under one tag (docs/releasing.md).
+# Builds and starts both images on each architecture, then publishes each under one tag (docs/releasing.md).
 name: release
 
 on:
@@ -39,25 +39,34 @@ jobs:
         run: |
           docker run --detach --init --name dwd "$REPOSITORY:${GITHUB_REF_NAME#v}" quickstart
           timeout 120 sh -c 'until docker exec dwd dwd-health; do sleep 2; done' || { docker logs dwd; exit 1; }
-      - name: Push the image of this architecture
+      - name: Start the -root image in place of MinIO, and make a bucket
+        run: |
+          password=$(openssl rand -hex 16)
+          docker run --detach --name minio --env MINIO_ROOT_USER=admin --env MINIO_ROOT_PASSWORD="$password" \
+            "$REPOSITORY:${GITHUB_REF_NAME#v}-root" server /data
+          docker exec minio sh -c "mc alias set here http://localhost:9000 admin $password && mc mb here/photos" ||
+            { docker logs minio; exit 1; }
+      - name: Push the images of this architecture
         env:
           ARCHITECTURE: ${{ matrix.architecture }}
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          image="$REPOSITORY:${GITHUB_REF_NAME#v}"
           docker login "$REGISTRY" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
-          docker tag "$image" "$image-$ARCHITECTURE"
-          docker push "$image-$ARCHITECTURE"
+          for image in "$REPOSITORY:${GITHUB_REF_NAME#v}"{,-root}; do
+            docker tag "$image" "$image-$ARCHITECTURE"
+            docker push "$image-$ARCHITECTURE"
+          done
 
   manifest:
     needs: image
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - name: Publish both under the release's tag
+      - name: Publish both architectures under the release's tags
         env:
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
         run: |
-          image="$REPOSITORY:${GITHUB_REF_NAME#v}"
           docker login "$REGISTRY" --username "$REGISTRY_USER" --password-stdin <<<"$REGISTRY_PASSWORD"
-          docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          for image in "$REPOSITORY:${GITHUB_REF_NAME#v}"{,-root}; do
+            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          done
