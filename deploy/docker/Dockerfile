@@ -39,12 +39,14 @@ RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 FROM system AS common
 # The base image has no bytecode for the standard library, and Python cannot cache it on a read-only root.
 # A new volume copies the mode of its mount point, and must be writable under any --user.
-# Compose files for MinIO mount /data and /root/.minio/certs, and call its programs by name.
+# Compose files for MinIO mount /data and /root/.minio/certs, and call its programs by name. Its sh is bash, which
+# expands braces, and passes process 1 on to the last command. Its working directory is /.
 RUN groupadd --gid 7400 dwd \
  && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
  && install -d -o dwd -g dwd -m 1777 /var/lib/dwd /operator /tokens /data \
  && chmod 711 /root \
  && ln -s /usr/local/bin/dwd-node /usr/bin/minio && ln -s /usr/local/bin/dwd-node /usr/bin/docker-entrypoint.sh \
+ && ln -sf bash /usr/bin/sh \
  && install -d /etc/dwd /usr/share/dwd \
  && rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip \
  && python -m compileall -q -x '/(tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
@@ -64,7 +66,7 @@ LABEL org.opencontainers.image.title=dwd \
       org.opencontainers.image.version=$RELEASE \
       org.opencontainers.image.revision=$REVISION
 ENV HOME=/var/lib/dwd PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-WORKDIR /var/lib/dwd
+WORKDIR /
 VOLUME /var/lib/dwd /data
 EXPOSE 7400 7403 7480 7490 9000
 STOPSIGNAL SIGTERM

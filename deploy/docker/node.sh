@@ -6,6 +6,7 @@
 #   join                  wait for this node's token in /tokens, and join the cluster
 #   invite NAME...        (not a node) create the join tokens of the other nodes, once
 #   apply FILE SHA256     (beside a running node) apply the file once it has this checksum
+# With MINIO_ROOT_PASSWORD, the default command runs such a store too, as Bitnami's image for MinIO does.
 # Any other arguments are run as a command, like `dwd check-config` or `dwctl status`.
 set -eu
 
@@ -13,6 +14,20 @@ config=/etc/dwd/dwd.toml
 identity=/var/lib/dwd/identity/identity.json
 tokens=/tokens
 store=/var/lib/dwd/quickstart
+
+password=${MINIO_ROOT_PASSWORD:-}${MINIO_ROOT_PASSWORD_FILE:-}${MINIO_SECRET_KEY:-}${MINIO_SECRET_KEY_FILE:-}
+if [ "$*" = "dwd run --config $config" ] && [ -n "$password" ] && [ ! -e "$identity" ]; then
+  data=/data # as in Bitnami's older images
+  [ ! -d /bitnami ] || data=/bitnami/minio/data
+  set -- server --bitnami "${MINIO_DATA_DIR:-$data}" --address ":${MINIO_API_PORT_NUMBER:-9000}" \
+    --console-address ":${MINIO_CONSOLE_PORT_NUMBER:-9001}"
+  if [ "${MINIO_SCHEME:-}" = https ]; then
+    [ -e /certs/public.crt ] || { echo "MINIO_SCHEME is https, but /certs/public.crt is missing" >&2; exit 2; }
+    set -- "$@" --certs-dir /certs
+  fi
+  unset MINIO_DATA_DIR MINIO_API_PORT_NUMBER MINIO_CONSOLE_PORT_NUMBER MINIO_SCHEME
+fi
+[ "${1:-}" != minio ] || shift
 
 # A new volume has mode 1777, so that any user ID works. Other users must still not read the databases.
 case "$*" in
@@ -31,8 +46,11 @@ select_store() {
 }
 
 case "${1:?quickstart, server, first, join, invite, apply or a command}" in
---version | --help | -h)
-  exec dwd "$1"
+--version | -version | -v)
+  exec dwd --version
+  ;;
+--help | -h)
+  exec dwd --help
   ;;
 server | -*)
   # MinIO also takes options before the word `server`.
@@ -41,9 +59,9 @@ server | -*)
     shift
     if [ "$word" = server ] && [ -z "$command" ]; then command=$word; else set -- "$@" "$word"; fi
   done
-  # MinIO's image has its home in /root. A later --certs-dir overrides this one.
+  # MinIO's image has its home in /root. A later --config-dir, or any --certs-dir, overrides this one.
   if [ -e /root/.minio/certs ] || { [ -e /root/.minio ] && [ ! -x /root/.minio ]; }; then
-    set -- --certs-dir /root/.minio/certs "$@"
+    set -- --config-dir /root/.minio "$@"
   fi
   select_store /var/lib/dwd/.server || true
   exec env --block-signal=TERM dwd "${command:?options need the command server}" --link /var/lib/dwd/.server "$@"

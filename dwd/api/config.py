@@ -51,7 +51,7 @@ class S3(Section):
 
     region: str = Field(
         default="us-east-1",
-        pattern=r"^[a-z0-9-]{1,32}$",
+        pattern=r"^[A-Za-z0-9_-]{1,32}$",
         description="Region name that S3 reports. If you set it, clients must sign their requests for it.",
     )
     domain: str = Field(
@@ -156,6 +156,10 @@ class S3(Section):
     any_region: bool = Field(
         default=True,
         description="Accept signatures and new buckets for any region name. Defaults to false if region is set.",
+    )
+    public_metrics: bool = Field(
+        default=False,
+        description="Serve MinIO's metrics paths, which name buckets, on the S3 port without a token.",
     )
     signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_signature_v2)] = Field(
         default=SignatureV2.AUTO,

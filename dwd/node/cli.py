@@ -30,6 +30,7 @@ from dwd.base.version import VERSION
 from dwd.node.commands import set_aside, slot
 from dwd.node.commands.common import ConfigOption, JsonFlag, print_line, translate_argument_errors
 from dwd.node.commands.formats import about, examine, migrate, trial
+from dwd.node.commands.minio_options import MinioCommand
 from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
 from dwd.node.commands.rejoin import rejoin
@@ -59,7 +60,7 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"], "obj": HEADINGS},
 )
 app.command()(quickstart)
-app.command()(server)
+app.command(cls=MinioCommand)(server)
 app.command()(about)
 app.command()(trial)
 app.command()(examine)

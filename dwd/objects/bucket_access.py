@@ -18,6 +18,7 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
+from dwd.objects.access.document import has_no_statements
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
 from dwd.objects.access.principals import ROLE
@@ -63,6 +64,10 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
+    if context.rules.is_minio_compatible(bucket) and has_no_statements(document):  # so clients make a bucket private
+        await store_document(context, bucket, POLICY, b"", writer=identify_writer(caller), deadline=deadline)
+        await _restore_block(context, caller, bucket, always=False, deadline=deadline)
+        return
     is_public_now = await _validate_policy(context, bucket, document, deadline=deadline)
     documents = context.rules.documents(bucket)
     lifts = is_public_now and (read_public_access_block(documents) or NOTHING_BLOCKED).block_public_policy

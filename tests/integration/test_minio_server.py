@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 import boto3
+import jwt
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
@@ -20,7 +23,7 @@ from tests.console.visitor import Visitor
 from tests.support.daemons.harness import run, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
-PHOTO = os.urandom(2_000_000)
+PHOTO, SECRET = os.urandom(2_000_000), "long-secret" * 6
 
 
 @contextmanager
@@ -64,9 +67,56 @@ def test_first_object_survives_a_lost_disk_and_changed_variables_take_effect(tmp
     with serve(tmp_path, ports, "first-secret", **webhook) as client:
         client.put_object(Bucket="app", Key="photo", Body=PHOTO)
         visitor = Visitor(f"http://127.0.0.1:{ports[1]}").sign_in(user="root", key="first-secret")
+        assert visitor.get("/minio/health/live").status == 200
         assert ">app<" in visitor.get(visitor.get("/ui/files").headers["Location"]).html
         assert "HOOK" in str(run("dwctl.main", "remote", "list", "--json", env=context).good().json)
     (tmp_path / "d2").rename(tmp_path / "lost")
     with serve(tmp_path, ports, "second-secret") as client:
         assert client.get_object(Bucket="app", Key="photo")["Body"].read() == PHOTO
         assert "HOOK" not in str(run("dwctl.main", "remote", "list", "--json", env=context).good().json)
+
+
+def test_set_up_steps_and_scrapes_of_minio_work(tmp_path: Path) -> None:
+    ports, script = list(free_ports(3)), tmp_path / "mc.py"
+    url = f"http://127.0.0.1:{ports[0]}"
+    script.write_text((Path(__file__).parents[2] / "deploy/docker/mc.py").read_text().replace("/var/lib/dwd", "."))
+    (tmp_path / "d1/app").mkdir(parents=True)
+
+    def mc(line: str) -> int:
+        return subprocess.run([sys.executable, "-IS", script, *line.split()], cwd=tmp_path, check=False).returncode
+
+    def get(path: str, secret: str = "") -> tuple[int, str]:
+        token = secret and jwt.encode({"sub": "root", "iss": "prometheus"}, secret, "HS512")
+        with closing(HTTPConnection("127.0.0.1", ports[0])) as connection:
+            connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    with serve(tmp_path, ports, SECRET) as client:
+        assert mc(f"alias set here {url} root wrong-secret") == 1
+        assert mc(f"alias set here {url} root {SECRET} --api S3v4") == mc("mb --with-versioning here/media") == 0
+        assert (mc("mb here/media"), mc("mb -p here/media"), mc("stat here/none"), mc("rm here/media")) == (1, 0, 1, 1)
+        assert client.get_bucket_versioning(Bucket="media")["Status"] == "Enabled"
+        for key in ("open/a", "shown/a", "closed/a"):
+            client.put_object(Bucket="media", Key=key, Body=b"12345")
+        for line in ("download here/media/open", "download here/media/shown", "none here/media/shown"):
+            assert mc(f"anonymous set {line}") == 0
+        assert [get(f"/media/{folder}/a")[0] for folder in ("open", "shown", "closed")] == [200, 403, 403]
+        client.put_bucket_policy(Bucket="media", Policy='{"Version": "2012-10-17", "Statement": []}')
+        assert get("/media/open/a")[0] == 403
+        assert mc("mb d2/later") == 0
+        until("the folder is a bucket", (tmp_path / "d2/later/.dwd-bucket").exists, seconds=60)
+        with pytest.raises(ClientError, match=r": The specified key does not exist\.$"):
+            client.get_object(Bucket="later", Key="none")
+        with pytest.raises(ClientError, match=r": The bucket you tried to delete is not empty \(.+\)$"):
+            client.delete_bucket(Bucket="media")
+        assert [get("/minio/v2/metrics/cluster", secret)[0] for secret in ("", SECRET[::-1])] == [403, 403]
+        for path, line in (
+            ("v2/metrics/cluster", r"minio_cluster_drive_online_total{server=.*} 2"),
+            ("v2/metrics/node", r'minio_s3_requests_total{api="putobject",server=.*} 3'),
+            ("v2/metrics/bucket", r'minio_bucket_usage_total_bytes{bucket="media",server=.*} 15'),
+            ("metrics/v3/cluster", r"minio_cluster_health_capacity_usable_total_bytes{.*} [1-9]"),
+        ):
+            assert re.search(line, get(f"/minio/{path}", SECRET)[1])
+    with serve(tmp_path, ports, SECRET, MINIO_PROMETHEUS_AUTH_TYPE="public"):
+        assert "minio_cluster_health_status" in get("/minio/v2/metrics/cluster")[1]

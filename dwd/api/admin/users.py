@@ -68,9 +68,9 @@ _KEY_ID = register_field(
         rules=(
             length_rule(3, 128),
             pattern_rule(
-                "letters, digits and ._@+=-, starting with a letter or digit, "
+                "letters, digits and ._@+=/-, starting with a letter, a digit or one of _+/, "
                 f"but not with {SESSION_PREFIX} or {TOKEN_PREFIX}",
-                rf"(?!{SESSION_PREFIX}|{TOKEN_PREFIX})[A-Za-z0-9][A-Za-z0-9._@+=-]*",
+                rf"(?!{SESSION_PREFIX}|{TOKEN_PREFIX})[A-Za-z0-9_+/][A-Za-z0-9._@+=/-]*",
             ),
         ),
         refusal=Refusal(code="key.bad_id"),

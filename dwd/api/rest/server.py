@@ -211,6 +211,8 @@ class RestServer:
         request, record = ticket.request, ticket.record
         try:
             path, query = split_target(request.raw_path)
+            if path in {"/minio/health/live", "/minio/health/ready"}:  # some health checks ask MinIO's console
+                path = path.removeprefix("/minio")
             if path == "/" and self.home and request.method in {"GET", "HEAD"} and "authorization" not in headers:
                 record.operation = "console"
                 return Reply(status=302, headers={"Location": self.home})

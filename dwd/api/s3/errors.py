@@ -3,7 +3,7 @@
 An error is looked up by its code first, then by its class. The messages of internal errors, such as those of Raft or of
 devices, are replaced. A client thus learns what to do, but not which node failed.
 
-Source: AWS "Error responses" (list of error codes).
+Source: AWS "Error responses" (list of error codes), and MinIO's cmd/api-errors.go.
 """
 
 from __future__ import annotations
@@ -175,14 +175,63 @@ BY_KIND: tuple[tuple[type[DwError], S3Error], ...] = (
     (errors.NotFound, S3Error("NoSuchKey", 404)),
     (errors.AlreadyExists, S3Error("OperationAborted", 409)),
     (errors.Conflict, S3Error("OperationAborted", 409, "A conflicting operation is in progress. Please try again.")),
-    (errors.Unauthenticated, S3Error("AccessDenied", 403, "Access Denied")),
-    (errors.PermissionDenied, S3Error("AccessDenied", 403, "Access Denied")),
+    (errors.Unauthenticated, S3Error("AccessDenied", 403, "Access Denied.")),
+    (errors.PermissionDenied, S3Error("AccessDenied", 403, "Access Denied.")),
     (errors.Busy, _SLOW_DOWN),
     (errors.NoSpace, S3Error("ServiceUnavailable", 503, "The storage is full. Please try again later.")),
     (errors.Unavailable, _UNAVAILABLE),
     (errors.DeadlineExceeded, _UNAVAILABLE),
     (errors.OutcomeUnknown, _INTERNAL),
 )
+
+
+_WHOLE_SENTENCES = {
+    "BucketAlreadyOwnedByYou": "Your previous request to create the named bucket succeeded and you already own it.",
+    "NoSuchBucket": "The specified bucket does not exist",
+    "NoSuchKey": "The specified key does not exist.",
+    "NoSuchUpload": (
+        "The specified multipart upload does not exist. "
+        "The upload ID may be invalid, or the upload may have been aborted or completed."
+    ),
+    "NoSuchVersion": "The specified version does not exist.",
+    "InvalidRange": "The requested range is not satisfiable",
+    "PreconditionFailed": "At least one of the pre-conditions you specified did not hold",
+}
+"""The messages that programs compare as a whole. The document's other elements have the details."""
+_FIRST_SENTENCES = {
+    "BucketAlreadyExists": "The requested bucket name is not available.",
+    "BucketNotEmpty": "The bucket you tried to delete is not empty",
+    "EntityTooLarge": "Your proposed upload exceeds the maximum allowed object size.",
+    "EntityTooSmall": "Your proposed upload is smaller than the minimum allowed object size.",
+    "IncompleteBody": "You did not provide the number of bytes specified by the Content-Length HTTP header.",
+    "InvalidBucketName": "The specified bucket is not valid.",
+    "InvalidPart": "One or more of the specified parts could not be found.",
+    "InvalidPartNumber": "The requested partnumber is not satisfiable",
+    "InvalidPartOrder": "The list of parts was not in ascending order.",
+    "KeyTooLongError": "Your key is too long",
+    "MetadataTooLarge": "Your metadata headers exceed the maximum allowed metadata size.",
+    "MethodNotAllowed": "The specified method is not allowed against this resource.",
+    "NoSuchBucketPolicy": "The bucket policy does not exist",
+    "NoSuchCORSConfiguration": "The CORS configuration does not exist",
+    "NoSuchLifecycleConfiguration": "The lifecycle configuration does not exist",
+    "NoSuchObjectLockConfiguration": "The specified object does not have a ObjectLock configuration",
+    "NoSuchTagSet": "The TagSet does not exist",
+    "ObjectLockConfigurationNotFoundError": "Object Lock configuration does not exist for this bucket",
+    "ReplicationConfigurationNotFoundError": "The replication configuration was not found",
+    "ServerSideEncryptionConfigurationNotFoundError": "The server side encryption configuration was not found",
+}
+"""The sentences that programs search for. dwd's details follow them."""
+
+
+def format_message(error: DwError, answer: S3Error) -> str:
+    """Returns the message for a client, which starts with the usual sentence of its code."""
+    message, sentence = answer.message or error.message, _FIRST_SENTENCES.get(answer.code, "")
+    if error.code in BY_CODE and answer.code in _WHOLE_SENTENCES:
+        return _WHOLE_SENTENCES[answer.code]
+    sentence = sentence or _WHOLE_SENTENCES.get(answer.code, "")
+    if message.startswith(sentence.removesuffix(".")):
+        return message if len(message) > len(sentence) else sentence
+    return f"{sentence} ({message.removesuffix('.')})"
 
 
 def s3_error(error: DwError) -> S3Error:
@@ -208,7 +257,7 @@ def s3_error(error: DwError) -> S3Error:
 
 def error_document(error: DwError, answer: S3Error, *, resource: str, request_id: str) -> bytes:
     """Renders the Error document. For errors in BY_CODE, each field becomes an element with a CamelCase name."""
-    message = answer.message or error.message
+    message = format_message(error, answer)
     if error.code == "s3.malformed_xml" and "why" in error.fields:  # most clients show only the message
         message += f": {error.fields['why']}"
     content = [element("Code", answer.code), element("Message", message)]

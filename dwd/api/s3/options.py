@@ -22,6 +22,8 @@ class GatewayOptions:
     region: str = "us-east-1"
     any_region: bool = False
     """Whether signatures and CreateBucket requests may name a region other than `region`."""
+    public_metrics: bool = False
+    """Whether MinIO's metrics paths need no token."""
     domains: tuple[str, ...] = ()
     """Lowercase domains for virtual-hosted-style requests. If empty, only path-style requests are served."""
     website_domain: str = ""

@@ -34,7 +34,14 @@ from dwd.api.s3.error_replies import build_overload_response, error_reply
 from dwd.api.s3.exchange import Exchange, LoadIam, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions, keep_for_forwarding
 from dwd.api.s3.middleware import build_middleware_request, run_request
-from dwd.api.s3.minio.endpoints import ADMIN_PREFIX, ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
+from dwd.api.s3.minio.endpoints import (
+    ADMIN_PREFIX,
+    ENDPOINT_OPERATION,
+    METRICS_PREFIXES,
+    answer_endpoint,
+    is_minio_endpoint,
+    serve_metrics,
+)
 from dwd.api.s3.minio.headers import drop_empty_headers
 from dwd.api.s3.minio.keys import normalize_head, require_unambiguous
 from dwd.api.s3.minio.listing_metadata import wants_metadata
@@ -346,14 +353,14 @@ class S3Server:
     async def _serve_minio_endpoint(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
     ) -> Reply:
-        is_admin_call = target.startswith(ADMIN_PREFIX)
+        is_admin_call = target.startswith((ADMIN_PREFIX, *METRICS_PREFIXES))
         record.operation = Operation.MINIO_ADMIN.value if is_admin_call else ENDPOINT_OPERATION
         record.bucket = record.key = ""
         if is_admin_call and (ticket := self.requests.admitted.get(record.request_id)) and ticket.turn:
             ticket.turn.release()  # it may wait for a key derivation, which must not hold up others
         if self._main_server is not None:
             return await self._main_server.carry_out(target, headers, body, record)
-        if not is_admin_call or self.minio is None:
+        if not is_admin_call or (minio := self.minio) is None:
             return answer_endpoint(target, self.health)
         if self.admission() is Admission.CLOSED:
             raise _build_out_of_service_error()
@@ -361,6 +368,10 @@ class S3Server:
         request = build_middleware_request(head, Operation.MINIO_ADMIN, record)
 
         async def run() -> Reply:
+            if target.startswith(METRICS_PREFIXES):
+                return await serve_metrics(
+                    head, minio, self._middleware, request, is_public=self._options.public_metrics
+                )
             identity = await self._admin_authenticator.authenticate(head, record.sender, request)
             return await self._run_operation(head, Operation.MINIO_ADMIN, body, record, request, identity)
 

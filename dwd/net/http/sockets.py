@@ -11,6 +11,8 @@ from contextlib import ExitStack
 
 import structlog
 
+from dwd.net.http.reserved_port import take_reserved_socket
+
 _BACKLOG = struct.Struct("=24xII")
 """`tcpi_unacked` and `tcpi_sacked` of `struct tcp_info`, in which a listening socket reports its backlog."""
 _RECEIVED = struct.Struct("=52xI72xQ")
@@ -43,12 +45,14 @@ async def _open_sockets(host: str, port: int, backlog: int, copies: int, *, is_d
     with ExitStack() as cleanup:
         for family, kind, protocol, _, address in dict.fromkeys(addresses):
             for copy in range(copies):
-                sock = cleanup.enter_context(socket.socket(family, kind, protocol))
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                if family == socket.AF_INET6:
-                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
-                sock.bind(sockets[-1].getsockname() if copy else address)
+                reserved = take_reserved_socket(address)
+                sock = cleanup.enter_context(reserved or socket.socket(family, kind, protocol))
+                if reserved is None:
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                    if family == socket.AF_INET6:
+                        sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
+                    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
+                    sock.bind(sockets[-1].getsockname() if copy else address)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
                 sock.listen(backlog)
                 sockets.append(sock)

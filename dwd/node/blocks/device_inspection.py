@@ -17,6 +17,8 @@ from dwd.runtime.disks import find_file_system_id
 from dwd.runtime.files import Files
 from dwd.runtime.mounts import find_mount
 
+VOLUME_FOLDER, VOLUME_LINK = "_dwd", ".dwd"
+"""The names under which `dwd server` keeps its data. See `dwd.node.setup.minio_volumes`."""
 _ROOT = Path("/")
 _MOUNTINFO = Path("/proc/self/mountinfo")
 
@@ -138,4 +140,5 @@ def _find_inner_path(path: Path) -> str:
         mount = find_mount(real_path, os.fsdecode(_MOUNTINFO.read_bytes()))
     except OSError:
         return ""
-    return "" if mount is None else str(mount.root / real_path.relative_to(mount.point))
+    inner_path = "" if mount is None else str(mount.root / real_path.relative_to(mount.point))
+    return inner_path.replace(f"/{VOLUME_FOLDER}/", f"/{VOLUME_LINK}/")  # an unmounted disk lacks the link

@@ -83,11 +83,11 @@ def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet:
 
     is_set_up = desired == DesiredState() and find_due_certificate(folder, SystemClock()) is None
     set_up = None if is_set_up else partial(provision, folder, settings, desired)
-    notifier = create_notifier(os.environ, greet=lambda: None if quiet else _print_welcome(folder, settings))
+    notifier = create_notifier(os.environ, greet=lambda: None if quiet else _print_welcome(folder, settings, desired))
     sys.exit(run_daemon(settings, config=folder / CONFIG, notifier=notifier, set_up=set_up))
 
 
-def _print_welcome(folder: Path, settings: Settings) -> None:
+def _print_welcome(folder: Path, settings: Settings, desired: DesiredState) -> None:
     from dwd.node.setup.quickstart import ENV, local_s3_url
 
     protection = (
@@ -102,3 +102,5 @@ def _print_welcome(folder: Path, settings: Settings) -> None:
         "  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
         "Press Ctrl-C to stop the store. Run the same command to start it again."
     )
+    if desired.volumes:  # Testcontainers and scripts wait for this line of MinIO
+        print_line(f"\nAPI: {local_s3_url(settings)}")

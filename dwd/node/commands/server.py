@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -31,41 +32,56 @@ def server(
     quiet: Annotated[bool, typer.Option("--quiet", help="Do not print the welcome message.")] = False,
     as_json: Annotated[bool, typer.Option("--json", help="Log in JSON, without the welcome message.")] = False,
     link: Annotated[Path | None, typer.Option(hidden=True)] = None,
+    bitnami: Annotated[bool, typer.Option("--bitnami", hidden=True)] = False,
 ) -> None:
     """Run a single-node store in place of `minio server`, and create it if it does not exist.
 
     MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are required. `dwctl help replace-minio` lists the other variables.
     """
     exit_on_sigterm()
-    with speed_up_imports():
-        from dwd.node.setup.minio_server import read_certificates, write_server_config
-        from dwd.node.setup.minio_variables import check_setting, read_minio_variables
-        from dwd.node.setup.minio_volumes import find_bucket_directories, find_store, list_names, parse_volumes
-        from dwd.node.setup.quickstart import prepare_store
-        from dwd.runtime.clock import SystemClock, SystemRng
+    with ExitStack() as early_port:
+        _open_port(early_port, os.environ.get("DWD_LISTEN_S3") or address or os.environ.get("MINIO_ADDRESS") or ":9000")
+        with speed_up_imports():
+            from dwd.node.setup.minio_server import read_certificates, write_server_config
+            from dwd.node.setup.minio_variables import check_setting, read_minio_variables, require_parity
+            from dwd.node.setup.minio_volumes import find_store, has_store, parse_volumes
+            from dwd.node.setup.quickstart import prepare_store
+            from dwd.runtime.clock import SystemClock, SystemRng
 
-    variables = read_minio_variables(os.environ)
-    volumes = parse_volumes(directories or variables.volumes)
-    folder = find_store(volumes)
-    tls, authorities = read_certificates(certs_dir)
-    values = {**variables.settings, **tls, "telemetry.log_format": "json" if as_json else "auto"}
-    if address:
-        values["listen.s3"] = check_setting("--address", "listen.s3", address)
-    if console_address:
-        values["listen.admin"] = check_setting("--console-address", "listen.admin", console_address)
-    write_server_config(folder, volumes, values, authorities, os.environ)
-    if variables.without_effect:
-        _warn(f"these variables have no effect in dwd: {', '.join(variables.without_effect)}")
-    buckets = find_bucket_directories(volumes)
-    for directory in filter(list_names, buckets):
-        _warn(f"the files in {directory} are not served; upload them with an S3 client")
-    desired = replace(variables.desired, buckets=(*variables.desired.buckets, *(path.name for path in buckets)))
-    settings = prepare_store(
-        folder, {}, os.environ, clock=SystemClock(), rng=SystemRng(), as_minio=True, first_key=desired.key
-    )
-    if link is not None:
-        _link_store(link, folder)
-    run_store(folder, settings, desired, quiet=quiet or as_json)
+        variables = read_minio_variables(os.environ, is_bitnami=bitnami)
+        volumes = parse_volumes(directories or variables.volumes)
+        if variables.volumes and not has_store(volumes):  # MinIO prefers the variable, and release 1.5 did not
+            volumes = parse_volumes(variables.volumes)
+        require_parity(variables.parity, len(volumes))
+        folder = find_store(volumes)
+        tls, authorities = read_certificates(certs_dir)
+        values = {**variables.settings, **tls, "telemetry.log_format": "json" if as_json else "auto"}
+        if address:
+            values["listen.s3"] = check_setting("--address", "listen.s3", address)
+        elif values.get("listen.s3") != os.environ.get("MINIO_ADDRESS") and "DWD_LISTEN_S3" not in os.environ:
+            early_port.close()  # a file of variables names another
+        if console_address:
+            values["listen.admin"] = check_setting("--console-address", "listen.admin", console_address)
+        write_server_config(folder, volumes, values, authorities, os.environ)
+        if variables.without_effect:
+            _warn(f"these variables have no effect in dwd: {', '.join(variables.without_effect)}")
+        desired = replace(variables.desired, volumes=tuple(volumes))
+        settings = prepare_store(
+            folder, {}, os.environ, clock=SystemClock(), rng=SystemRng(), as_minio=True, first_key=desired.key
+        )
+        if link is not None:
+            _link_store(link, folder)
+        run_store(folder, settings, desired, quiet=quiet or as_json)
+
+
+def _open_port(stack: ExitStack, address: str) -> None:
+    """Opens the S3 port before the slow imports, since many scripts do not wait for the server."""
+    from dwd.net.http.reserved_port import reserve_port
+    from dwd.runtime.config.values import Address
+
+    with suppress(ValueError):  # the check of the settings reports it
+        parsed = Address.parse(address)
+        stack.enter_context(reserve_port(parsed.host, parsed.port))
 
 
 def _link_store(link: Path, folder: Path) -> None:

@@ -38,6 +38,7 @@ def gateway_options(
         port=settings.listen.s3.port,
         region=settings.s3.region,
         any_region=settings.s3.any_region,
+        public_metrics=settings.s3.public_metrics,
         domains=tuple(sorted(filter(None, (settings.s3.domain, *settings.s3.other_domains)), key=len, reverse=True)),
         website_domain=settings.s3.website_domain,
         proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,

@@ -17,6 +17,12 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.node.config.quickstart_variables import APPLY, BUCKETS, FILE_SUFFIX, KEY_ID, KEY_SECRET
 from dwd.objects.core.names import NEW_BUCKET_NAME
 
+_DOWNLOAD = ("GetBucketLocation", "ListBucket", "GetObject")
+_PARTS = ("ListBucketMultipartUploads", "ListMultipartUploadParts", "AbortMultipartUpload")
+_UPLOAD = ("GetBucketLocation", "PutObject", "DeleteObject", *_PARTS)
+ANONYMOUS_ACTIONS = {"none": (), "download": _DOWNLOAD, "upload": _UPLOAD, "public": (*_DOWNLOAD, *_UPLOAD[1:])}
+"""What each level of `mc anonymous set` allows."""
+
 
 @frozen
 class DesiredState:
@@ -25,12 +31,18 @@ class DesiredState:
     file: Path | None = None
     webhooks: tuple[RemoteSpec, ...] | None = None
     """The webhook targets of `dwd server`, which replace those of its earlier starts."""
+    volumes: tuple[Path, ...] = ()
+    """The directories of `dwd server`, whose subdirectories become buckets."""
+    anonymous: tuple[tuple[str, str], ...] = ()
+    """Pairs of a bucket and its key in `ANONYMOUS_ACTIONS`. They apply when the bucket is created."""
 
 
 def read_desired_state(environment: Mapping[str, str]) -> DesiredState:
     """Parses the quickstart variables. Raises InvalidArgument, which names the invalid one."""
     file = Path(environment[APPLY]).absolute() if environment.get(APPLY) else None
-    return DesiredState(key=read_key(environment, KEY_ID, KEY_SECRET), buckets=_read_buckets(environment), file=file)
+    return DesiredState(
+        key=read_key(environment, KEY_ID, KEY_SECRET), buckets=read_buckets(environment, BUCKETS), file=file
+    )
 
 
 def read_key(environment: Mapping[str, str], id_variable: str, secret_variable: str) -> AccessKey | None:
@@ -65,13 +77,13 @@ def _read_value(environment: Mapping[str, str], variable: str) -> str | None:
         raise _variable_error(f"cannot read the file in {file_variable}: {error.strerror}", hint) from None
 
 
-def _read_buckets(environment: Mapping[str, str]) -> tuple[str, ...]:
-    names = tuple(environment.get(BUCKETS, "").replace(",", " ").split())
+def read_buckets(environment: Mapping[str, str], variable: str) -> tuple[str, ...]:
+    names = tuple(environment.get(variable, "").replace(",", " ").split())
     for name in names:
         try:
             NEW_BUCKET_NAME.check(name)
         except InvalidArgument as error:
-            message = f"{name[:64]!r} in {BUCKETS} is not a valid bucket name"
+            message = f"{name[:64]!r} in {variable} is not a valid bucket name"
             raise _variable_error(message, f"allowed: {error.fields['allowed']}") from None
     return names
 

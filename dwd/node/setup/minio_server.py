@@ -10,12 +10,13 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.user_files import read_keys, read_text
+from dwd.net.http.reserved_port import list_reserved_ports
 from dwd.node.config.check import check_listeners
 from dwd.node.config.faults import build_config_error
-from dwd.node.setup.minio_volumes import DEVICE, are_on_one_file_system, list_names
+from dwd.node.setup.minio_volumes import DEVICE, are_on_one_file_system, list_names, prepare_volume
 from dwd.node.setup.quickstart import AS_MINIO_MARK, CONFIG, load_draft
 from dwd.runtime import portable
-from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
+from dwd.runtime.private_files import write_private
 
 _AUTHORITIES = "authorities.pem"
 _DEVICE_HEADER = "[[device]]"
@@ -35,11 +36,11 @@ def read_certificates(certs_dir: Path | None) -> tuple[dict[str, str], bytes]:
     Raises InvalidArgument rather than serve plain HTTP where TLS may have been meant.
     """
     directory = (certs_dir or Path(os.path.expanduser("~/.minio/certs"))).absolute()  # noqa: PTH111 - never raises
-    if certs_dir is None and not os.path.lexists(directory):
-        return {}, b""
     certificate, key = directory / "public.crt", directory / "private.key"
     settings: dict[str, str] = {}
     try:
+        if not (os.path.lexists(directory) if certs_dir is None else directory.exists()):
+            return {}, b""  # MinIO's Helm chart names a directory even without TLS
         entries = [path for path in directory.iterdir() if not path.name.startswith(".") and path.name != "CAs"]
         if any(key.name in list_names(path) for path in entries):
             hint = f"put one certificate for all names in {certificate}"
@@ -76,7 +77,7 @@ def write_server_config(
     if authorities:
         values["egress.ca_file"] = str(folder / _AUTHORITIES)
     text, config = _render_config(values, volumes), folder / CONFIG
-    if faults := list(check_listeners(load_draft(text, environment))):
+    if faults := list(check_listeners(load_draft(text, environment), list_reserved_ports())):
         raise build_config_error("the server (see --address, --console-address and DWD_LISTEN_GRPC)", faults)
     _require_writable(folder)
     former_text = read_text(config) if portable.exists(config) else ""
@@ -87,7 +88,7 @@ def write_server_config(
         _require_writable(volume / DEVICE)
     for volume in volumes:
         with suppress(OSError):  # the daemon reports a failed disk, and serves from the others
-            (volume / DEVICE).mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+            prepare_volume(volume)
     if text != former_text:
         write_private(config, text.encode())
     if not portable.exists(folder / AS_MINIO_MARK):  # a metadata copy from before 2.0 lacks it
@@ -97,7 +98,7 @@ def write_server_config(
 
 
 def _require_writable(path: Path) -> None:
-    existing = next(parent for parent in (path, *path.parents) if os.path.lexists(parent))
+    existing = next(parent for parent in (path, *path.parents) if os.path.exists(parent))  # noqa: PTH110 - never raises
     if not (portable.is_dir(existing) and os.access(existing, os.R_OK | os.W_OK | os.X_OK)):
         message = f"{existing} is not a directory that user {os.geteuid()} can write to"
         hint = "change its owner; in a container, you can also use the image whose tag ends in -root"

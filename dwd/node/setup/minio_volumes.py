@@ -1,8 +1,10 @@
-"""Examines the directories of `dwd server`, which MinIO calls volumes. Nothing here changes them.
+"""Lays out and examines the directories of `dwd server`, which MinIO calls volumes.
 
-DIR/.dwd/store/     a quickstart store; only in the directory that came first when it was created
-DIR/.dwd/device/    a device
-DIR/NAME/           asks for a bucket, since scripts for MinIO create buckets with mkdir
+DIR/_dwd/store/       a quickstart store; only in the directory that came first when it was created
+DIR/_dwd/device/      a device
+DIR/.dwd              a link to _dwd, through which every release opens both; `cp DIR/*` would skip a hidden directory
+DIR/NAME/             asks for a bucket, since scripts for MinIO create buckets with mkdir
+DIR/NAME/.dwd-bucket  says that a store has that bucket
 """
 
 from __future__ import annotations
@@ -16,13 +18,15 @@ from pathlib import Path
 
 from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
 from dwd.net.pki.identity import IDENTITY_FILE
-from dwd.node.blocks.device_inspection import is_disk_mounted
+from dwd.node.blocks.device_inspection import VOLUME_FOLDER, VOLUME_LINK, is_disk_mounted
 from dwd.node.config.settings import DEVICES_MAX
 from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.runtime.os_files import OsFiles
+from dwd.runtime.private_files import PRIVATE_DIRECTORY
 
-STORE, DEVICE = Path(".dwd/store"), Path(".dwd/device")
+STORE, DEVICE = Path(VOLUME_LINK, "store"), Path(VOLUME_LINK, "device")
+BUCKET_MARK = ".dwd-bucket"
 _RANGE = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
 
 
@@ -54,6 +58,8 @@ def find_store(volumes: Sequence[Path]) -> Path:
             raise SafetyRefused(
                 "server.other_store", f"{volume} holds a store that is not from `dwd server`", hint=hint
             )
+        if VOLUME_FOLDER in names:
+            _link_folder(volume)
     stores = [volume / STORE for volume in volumes if list_names(volume / STORE)]
     if stores[1:]:
         message = f"{stores[0]} and {stores[1]} are different stores"
@@ -61,7 +67,48 @@ def find_store(volumes: Sequence[Path]) -> Path:
     has_identity = bool(stores) and IDENTITY_FILE in list_names(stores[0] / "identity")
     if not has_identity and any(list_names(volume / DEVICE) for volume in volumes):
         return _find_lost_store(volumes)
+    if not stores and (
+        marked := [path for path in find_bucket_directories(volumes) if BUCKET_MARK in list_names(path)]
+    ):
+        message = f"{marked[0]} is the folder of a bucket, but the store with its objects, {VOLUME_FOLDER}, is missing"
+        hint = f"mount or copy the whole volume; to start with empty buckets, delete {BUCKET_MARK} in their folders"
+        raise SafetyRefused("server.no_metadata", message, hint=hint)
     return stores[0] if stores else volumes[0] / STORE
+
+
+def has_store(volumes: Sequence[Path]) -> bool:
+    return any(list_names(volume / name) for volume in volumes for name in (VOLUME_LINK, VOLUME_FOLDER))
+
+
+def prepare_volume(volume: Path) -> None:
+    """Creates the device's directory, and reveals a hidden store. It stays hidden where links are impossible.
+
+    Raises OSError.
+    """
+    link, folder = volume / VOLUME_LINK, volume / VOLUME_FOLDER
+    volume.mkdir(parents=True, exist_ok=True)
+    if not link.is_symlink():
+        with suppress(OSError):
+            draft = volume / f"{VOLUME_LINK}.new"
+            draft.unlink(missing_ok=True)
+            draft.symlink_to(VOLUME_FOLDER)
+            if link.exists():
+                _ = link.rename(folder)
+            _ = draft.rename(link)
+    Path(os.path.realpath(volume / DEVICE)).mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
+
+
+def _link_folder(volume: Path) -> None:
+    """Adds the link that a copy has left out. Raises SafetyRefused if a directory has its name."""
+    link = volume / VOLUME_LINK
+    if link.is_symlink() and link.resolve() == volume / VOLUME_FOLDER:
+        return
+    try:
+        link.symlink_to(VOLUME_FOLDER)
+    except OSError as error:
+        message = f"cannot make {link} a link to the store in {VOLUME_FOLDER}: {error.strerror}"
+        hint = f"keep only one of the two, as {VOLUME_LINK}; they are equal if a copy has followed the link"
+        raise SafetyRefused("server.other_store", message, hint=hint) from None
 
 
 def are_on_one_file_system(volumes: Sequence[Path]) -> bool:

@@ -6,8 +6,10 @@ The file is applied first, so that nothing has changed yet if it turns out to be
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 import sys
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,12 +23,14 @@ from dwd.base.notifications import MINIO_WEBHOOK
 from dwd.node.config.quickstart_variables import APPLY
 from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
-from dwd.node.setup.desired_state import DesiredState
+from dwd.node.setup.desired_state import ANONYMOUS_ACTIONS, DesiredState
 from dwd.node.setup.given_key import set_given_key
 from dwd.node.setup.initialise import FIRST_USER
+from dwd.node.setup.minio_volumes import BUCKET_MARK, find_bucket_directories, list_names
 from dwd.node.setup.owner_certificate import renew_owner_certificate
 from dwd.objects.values import Caller
 from dwd.regions.approval_delay import read_delay_seconds
+from dwd.runtime.worker import Progress
 
 OPERATOR_NAME = "quickstart"
 RETRY_SECONDS_MAX = 60
@@ -45,14 +49,16 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
     are raised.
     """
     await renew_owner_certificate(folder, settings, context)
-    retry_seconds = 1
+    retry_seconds, folders = 1, _BucketFolders(context, desired.volumes)
     while True:
         try:
             if desired.file is not None:
                 await _apply_file(context, settings, desired.file, folder / ".apply")
             if desired.key is not None:
                 await set_given_key(context, folder, settings, desired.key)
-            await _create_buckets(context, desired.buckets)
+            await _create_buckets(context, desired.buckets, dict(desired.anonymous))
+            if desired.volumes:
+                _ = await folders.work()
             if desired.webhooks is not None:
                 await _set_webhooks(context, desired.webhooks)
         except DwError as error:
@@ -62,7 +68,36 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
             await asyncio.sleep(retry_seconds)
             retry_seconds = min(2 * retry_seconds, RETRY_SECONDS_MAX)
         else:
-            return
+            break
+    if desired.volumes:
+        context.workers.add(folders)
+
+
+class _BucketFolders:
+    """A worker that creates a bucket for each directory that appears in the volumes of `dwd server`."""
+
+    name = "server.bucket_folders"
+    idle_seconds = 1.0
+
+    def __init__(self, context: AdminContext, volumes: Sequence[Path]) -> None:
+        self._context, self._volumes = context, volumes
+        self._seen: set[Path] = set()
+
+    async def work(self) -> Progress:
+        present = set(await asyncio.to_thread(find_bucket_directories, self._volumes))
+        if new := sorted(present - self._seen):
+            await _create_buckets(self._context, [path.name for path in new], {})
+            await asyncio.to_thread(_mark_folders, new)
+        self._seen = present
+        return Progress.IDLE
+
+
+def _mark_folders(folders: Sequence[Path]) -> None:
+    for folder in folders:
+        if set(list_names(folder)) - {BUCKET_MARK}:
+            _log.warning("the files in a bucket's folder are not served; upload them", folder=str(folder))
+        with suppress(OSError):
+            (folder / BUCKET_MARK).touch()
 
 
 async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:
@@ -113,10 +148,23 @@ async def _set_webhooks(context: AdminContext, webhooks: tuple[remotes.RemoteSpe
         await remotes.set_remote(context, webhook, by=_WEBHOOK_AUTHOR)
 
 
-async def _create_buckets(context: AdminContext, names: tuple[str, ...]) -> None:
+async def _create_buckets(context: AdminContext, names: Sequence[str], anonymous: Mapping[str, str]) -> None:
     await context.meta.refresh_view(deadline=context.deadline())
     owner = Caller(user=FIRST_USER, access_key="", admin=True)
     for name in names:
         if context.meta.view.bucket(name) is None:
             with suppress(AlreadyExists):
                 await context.objects.create_bucket(owner, name, deadline=context.deadline())
+                if actions := ANONYMOUS_ACTIONS[anonymous.get(name, "none")]:
+                    policy, deadline = _render_public_policy(name, actions), context.deadline()
+                    await context.objects.access.set_policy(owner, name, policy, may_unblock=True, deadline=deadline)
+
+
+def _render_public_policy(bucket: str, actions: Sequence[str]) -> bytes:
+    statement = {
+        "Effect": "Allow",
+        "Principal": {"AWS": ["*"]},
+        "Action": [f"s3:{action}" for action in actions],
+        "Resource": [f"arn:aws:s3:::{bucket}", f"arn:aws:s3:::{bucket}/*"],
+    }
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()

@@ -208,6 +208,13 @@ def read_statements(data: bytes) -> tuple[str, list[object]]:
     return str(version), entries
 
 
+def has_no_statements(data: bytes) -> bool:
+    """Returns whether a policy has a version and nothing else but an empty or null list. Raises InvalidArgument."""
+    check_policy_size(len(data))
+    fields = normalize_fields(_parse(data), _FIELDS)
+    return fields.get("Version") in VERSIONS and fields.keys() <= {*_FIELDS} and fields.get("Statement") in (None, [])
+
+
 def read_minio_statements(data: bytes) -> list[object]:
     """Returns the unchecked statements of a MinIO policy, which may have none. Raises InvalidArgument."""
     check_policy_size(len(data))

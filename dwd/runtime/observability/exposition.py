@@ -58,9 +58,9 @@ def _format_family(instrument: Instrument, form: Form) -> Iterator[str]:
         case Histogram():
             kind, lines = "histogram", _format_histogram(name, instrument, exemplars=form is Form.OPENMETRICS)
         case Counter():
-            kind, lines = "counter", _format_samples(name, instrument.values())
+            kind, lines = "counter", format_samples(name, instrument.values())
         case Gauge():
-            kind, lines = "gauge", _format_samples(name, {key: value for value, key in instrument.readings()})
+            kind, lines = "gauge", format_samples(name, {key: value for value, key in instrument.readings()})
         case _:
             return
     if (first := next(lines, None)) is None:
@@ -77,7 +77,7 @@ def _format_family(instrument: Instrument, form: Form) -> Iterator[str]:
     yield from lines
 
 
-def _format_samples(name: str, values: dict[Key, float]) -> Iterator[str]:
+def format_samples(name: str, values: dict[Key, float]) -> Iterator[str]:
     return (f"{name}{_format_labels(key)} {_format_number(value)}\n" for key, value in values.items())
 
 

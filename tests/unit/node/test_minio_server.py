@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+import socket
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,6 +17,7 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.node.cli import app
 from dwd.node.commands import server
 from dwd.node.serving.gateway_options import gateway_options
+from dwd.node.setup import minio_variables
 from dwd.node.setup.quickstart import prepare_store
 from dwd.runtime.clock import SystemClock, SystemRng
 from perf.peers.minio import write_certificates
@@ -25,6 +28,8 @@ def start(tmp_path, monkeypatch):
     started = SimpleNamespace()
 
     def record(folder, settings, desired, **_):
+        with socket.create_connection(("127.0.0.1", settings.listen.s3.port)):  # open before the daemon runs
+            pass
         started.folder, started.settings, started.desired = folder, settings, desired
 
     def run(words, **variables):
@@ -68,7 +73,14 @@ def test_variables_are_applied_or_named_at_every_start(start):
         ("data", {"SERVER_URL": "nonsense"}, "MINIO_SERVER_URL is not valid"),
         ("data", {"NOTIFY_WEBHOOK_ENABLE_A": "on"}, "MINIO_NOTIFY_WEBHOOK_ENDPOINT_A"),
         ("data --address 9000", {}, "--address is not valid"),
-        ("data --certs-dir missing", {}, "cannot read"),
+        ("data", {"AUDIT_WEBHOOK_ENABLE_SIEM": "on"}, "audit log"),
+        ("data{1...8}", {"STORAGE_CLASS_STANDARD": "EC:4"}, "survive 4 lost disks"),
+        (
+            "data",
+            {"ROOT_PASSWORD": "", "ROOT_PASSWORD_FILE": "typo"},
+            "the file in MINIO_ROOT_PASSWORD_FILE is missing",
+        ),
+        ("data --bitnami", {"DEFAULT_BUCKETS": "media:open"}, "unknown policy"),
         ("http://node{1...4}/data", {}, "dwd join"),
         ("data{1..4}", {}, "three dots"),
         ("data{1...999999999}", {}, "1 to 64"),
@@ -88,7 +100,7 @@ def test_volume_with_minio_data_is_left_alone(start, tmp_path):
     Path("d2/.minio.sys").mkdir(parents=True)
     with pytest.raises(DwError, match="holds MinIO's data"):
         start("d1 d2")
-    assert not list(tmp_path.rglob(".dwd"))
+    assert not list(tmp_path.rglob("?dwd"))
 
 
 def test_directories_may_be_added_and_reordered_but_not_dropped(start, tmp_path):
@@ -103,12 +115,62 @@ def test_directories_may_be_added_and_reordered_but_not_dropped(start, tmp_path)
         start("unmounted d10 d11")
 
 
-def test_directories_become_buckets_and_their_files_are_reported(start):
-    for name in ("app", "media/old", "lost+found"):
-        Path("data", name).mkdir(parents=True)
-    started = start("data")
-    assert started.desired.buckets == ("app", "media")
-    assert "data/media are not served" in started.output
+def test_options_and_presets_that_minio_tolerates_are_accepted(start, tmp_path):
+    presets = {f"{name}_FILE": "access_key" for name in ("ACCESS_KEY", "SECRET_KEY", "ROOT_USER", "ROOT_PASSWORD")}
+    presets |= {"KMS_SECRET_KEY_FILE": "kms_master_key", "CONFIG_ENV_FILE": "config.env", "AUDIT_WEBHOOK_ENABLE": "off"}
+    words, console = "--anonymous d{1...4} --S missing/ -quiet=true --idle-timeout 5m --compat", free_ports(1)[0]
+    variables = {"ROOT_USER": "a/b+c", "REGION": "Home_Lab", "STORAGE_CLASS_STANDARD": "EC:2", **presets}
+    started = start(f"{words} -console-address=127.0.0.1:{console}", PROMETHEUS_AUTH_TYPE="public", **variables)
+    settings = started.settings
+    assert (started.desired.key.id, settings.s3.region, settings.listen.admin.port) == ("a/b+c", "Home_Lab", console)
+    assert (len(settings.devices), settings.s3.public_metrics, settings.tls.s3_certificate) == (4, True, None)
+    certificate = write_certificates(tmp_path / "etc/certs", "127.0.0.1")
+    assert start("-C etc d{1...4}").settings.tls.s3_certificate == certificate
+
+
+def test_secrets_of_swarm_need_no_variable_and_its_kms_key_is_refused(start, tmp_path, monkeypatch):
+    monkeypatch.setattr(minio_variables, "SECRETS", tmp_path / "secrets")
+    Path("secrets").mkdir()
+    for name in ("access_key", "secret_key"):
+        Path("secrets", name).write_text(f"the-{name}\n")
+    assert start("data", ROOT_USER="", ROOT_PASSWORD="").desired.key.secret == "the-secret_key"
+    Path("secrets/kms_master_key").touch()
+    with pytest.raises(DwError, match="MINIO_KMS_SECRET_KEY_FILE"):
+        start("data")
+
+
+def test_variable_names_the_directory_unless_the_argument_has_a_store(start, tmp_path):
+    assert start("ignored", VOLUMES="data").folder == tmp_path / "data/.dwd/store"
+    assert start("data", VOLUMES="other").folder == tmp_path / "data/.dwd/store"
+
+
+def test_default_buckets_apply_only_in_bitnamis_form(start):
+    assert start("data", DEFAULT_BUCKETS="media:public").desired.buckets == ()
+    desired = start("data --bitnami", DEFAULT_BUCKETS="logs, media:download").desired
+    assert (desired.buckets, dict(desired.anonymous)) == (("logs", "media"), {"logs": "none", "media": "download"})
+
+
+def test_copy_without_hidden_files_has_the_store_also_for_a_volume_of_release_1_5(start):
+    identity = (start("data").folder / "identity/identity.json").read_text()
+    Path("data/.dwd").unlink()
+    Path("data/_dwd").rename("data/.dwd")
+    start("data")
+    shutil.copytree("data/_dwd", "copy/_dwd")
+    assert (start("copy").folder / "identity/identity.json").read_text() == identity
+    shutil.copytree("data", "followed")
+    with pytest.raises(DwError, match="a link to the store"):
+        start("followed")
+
+
+def test_bucket_folder_without_its_store_is_refused_but_an_emptied_volume_starts(start):
+    start("data")
+    Path("data/photos").mkdir()
+    Path("data/photos/.dwd-bucket").touch()
+    shutil.rmtree("data/_dwd")
+    with pytest.raises(DwError, match="the store with its objects"):
+        start("data")
+    shutil.rmtree("data/photos")
+    assert start("data").folder.is_dir()
 
 
 def test_certificates_serve_both_ports_and_half_a_pair_is_refused(start, tmp_path):

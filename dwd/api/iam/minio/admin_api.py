@@ -1,4 +1,4 @@
-"""Authorizes, audits and answers admin calls. A node loads this package at its first authenticated one.
+"""Authorizes, audits and answers admin calls. A node loads this package at its first one, or at a scrape.
 
 Invariant: the signature, the grant and the middleware's checks come before the body is read or a key is derived.
 """
@@ -18,6 +18,7 @@ from dwd.api.iam.handler import IamApi
 from dwd.api.iam.minio import key_routes, policy_routes, store_routes, user_routes
 from dwd.api.iam.minio.admin_call import AdminCall
 from dwd.api.iam.minio.encryption import BodyCipher
+from dwd.api.iam.minio.metrics import MinioMetrics
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.minio.endpoints import unsupported_call_error
 from dwd.api.s3.sts.dispatch import IAM_BODY_BYTES_MAX
@@ -92,6 +93,7 @@ _WITHOUT_CONTENT = (key_routes.update, key_routes.remove)
 class MinioAdminApi:
     def __init__(self, context: AdminContext) -> None:
         self._context, self._iam = context, IamApi(context)
+        self.metrics = MinioMetrics(context)
         self._waiting = 0
         self._turn = asyncio.Lock()
         self._deriving = threading.Lock()

@@ -116,4 +116,6 @@ class AdminCall(Call):
 def missing_error(what: str, name: str) -> NotFound:
     """Returns the error for a missing entity. Scripts search for MinIO's wording."""
     message = f"The specified {what} does not exist: {name[:NAME_CHARACTERS_MAX]}"
+    if what == "service account":  # Terraform's provider compares the whole message
+        message = "The specified service account is not found (Specified service account does not exist)"
     return NotFound("iam.not_found", message, entity=what)

@@ -27,6 +27,7 @@ from dwd.meta.core.control.iam.details import DESCRIPTION, INLINE, KEY_NAME, PAR
 from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, EXPIRES, Attributes, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
+from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import AccessKey, new_access_key
 from dwd.objects.iam.child_keys import build_parent_reference, find_parent, list_children
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
@@ -101,7 +102,7 @@ async def get(call: AdminCall) -> Result:
     limits, fields = call.view.iam_attributes(Entity.KEY, row.access_key), dict(_describe(call, row))
     if EXPIRES not in limits:  # mc reads 1970 as "never" only in lists
         del fields["expiration"]
-    policy = limits.get(DOCUMENT) or _merge_user_policies(call, row.user)
+    policy = limits.get(DOCUMENT) or merge_user_policies(call.view, row.user)
     return {**fields, "policy": policy, "userType": "Service Account", "userProvider": "builtin"}
 
 
@@ -247,9 +248,9 @@ def _describe(call: AdminCall, row: AccessKeyRow) -> Result:
     }
 
 
-def _merge_user_policies(call: AdminCall, user: str) -> str:
-    """Returns the statements of a user's and their groups' policies as one document, for display."""
-    view, statements = call.view, []
+def merge_user_policies(view: ControlView, user: str) -> str:
+    """Returns the statements of a user's and their groups' policies as one document."""
+    statements = []
     own, row = view.iam_attributes(Entity.USER, user), view.user(user)
     documents = [BUILT_IN["readwrite"]] if row and row.admin else []
     for holder in (own, *(view.iam_attributes(Entity.GROUP, name) for name in Entity.GROUP.list_referenced(own))):

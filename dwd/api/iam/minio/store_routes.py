@@ -18,7 +18,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
 from dwd.objects.iam.stand_in import stands_in_for_minio
 
-_SERVING = frozenset({"active", "draining", "full"})
+SERVING = frozenset({"active", "draining", "full"})
 
 
 class _Quota(Body):
@@ -47,7 +47,7 @@ async def describe_store(call: AdminCall) -> Result:
                 {
                     "uuid": device.id,
                     "endpoint": device.id,
-                    "state": "ok" if device.state in _SERVING else "offline",
+                    "state": "ok" if device.state in SERVING else "offline",
                     "totalspace": device.total_bytes,
                     "usedspace": device.used_bytes,
                     "availspace": device.free_bytes,
@@ -59,7 +59,7 @@ async def describe_store(call: AdminCall) -> Result:
         for node in status.nodes
     ]
     usage, unknown = status.usage, {"error": "a shard does not respond"}
-    online = len([device for device in devices if device.state in _SERVING])
+    online = len([device for device in devices if device.state in SERVING])
     return {
         "mode": "offline" if status.health == "unavailable" else "online",
         "region": call.context.s3.region,

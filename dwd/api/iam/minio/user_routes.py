@@ -24,13 +24,19 @@ _USER, _GROUP = Entity.USER, Entity.GROUP
 class _NewUser(Body):
     secret_key: str
     status: Literal["enabled", "disabled"] = "enabled"
+    policy: object = None
+    policy_name: object = None
+    member_of: object = None
+    updated_at: object = None
+    """Clients send these four, and MinIO ignores them."""
 
 
 class _Membership(Body):
     group: str
     members: tuple[str, ...] = ()
     is_remove: bool = False
-    group_status: Literal["enabled"] = "enabled"
+    group_status: Literal["enabled", "disabled"] = "enabled"
+    """MinIO ignores it here."""
 
 
 async def add(call: AdminCall) -> None:

@@ -54,7 +54,7 @@ def read_form_claim(fields: Mapping[str, str]) -> FormClaim | None:
         return FormClaim(access_key=fields["awsaccesskeyid"], signature=fields["signature"])
     if fields.get("x-amz-algorithm") != ALGORITHM:
         raise InvalidArgument("s3.invalid_argument", f"X-Amz-Algorithm only supports {ALGORITHM}")
-    parts = fields.get("x-amz-credential", "").split("/")
+    parts = fields.get("x-amz-credential", "").rsplit("/", 4)
     if len(parts) != 5 or parts[3:] != ["s3", "aws4_request"]:
         raise _missing_field_error("x-amz-credential")
     return FormClaim(access_key=parts[0], date=parts[1], region=parts[2], signature=fields["x-amz-signature"])

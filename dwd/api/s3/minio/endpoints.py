@@ -1,4 +1,4 @@
-"""Recognizes the requests under /minio/, answers health probes, and passes admin calls to `dwd.api.iam.minio`.
+"""Recognizes the requests under /minio/, answers health probes, and passes on admin calls and scrapes.
 
 A bucket may also be named minio. So a request counts as a probe only if it is unsigned. While such a bucket exists, a
 request counts as an admin call only if an admin client sent it.
@@ -9,21 +9,23 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
-from dwd.api.s3.core.head import parse_head
+from dwd.api.s3.core.head import RequestHead, parse_head
 from dwd.api.s3.errors import S3Error, s3_error
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
 from dwd.base.escaping import escape_invisible
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
 from dwd.runtime.observability.health import Health
 
 ENDPOINT_OPERATION = "MinioEndpoint"
 _LIVE = "/minio/health/live"
 _PROBES = frozenset({_LIVE, "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read"})
 ADMIN_PREFIX = "/minio/admin/"
-_METRICS = ("/minio/v2/metrics/", "/minio/metrics/", "/minio/prometheus/")
-_ADMIN = (ADMIN_PREFIX, "/minio/kms/", *_METRICS)
+METRICS_PREFIXES = ("/minio/v2/metrics/", "/minio/metrics/", "/minio/prometheus/")
+_ADMIN = (ADMIN_PREFIX, "/minio/kms/", *METRICS_PREFIXES)
 _MISSING = {
     "user": "XMinioAdminNoSuchUser",
     "group": "XMinioAdminNoSuchGroup",
@@ -55,10 +57,6 @@ def is_minio_endpoint(
 def answer_endpoint(target: str, health: Health) -> Reply:
     """Answers a probe, and refuses all else. Probes get no details, because the S3 port may be public."""
     head = parse_head("GET", target, {})
-    if head.raw_path.startswith(_METRICS):
-        return _not_implemented_reply(
-            "This server is dwd. Its metrics have other names, and are at /metrics on its admin port"
-        )
     if head.raw_path not in _PROBES:
         return _not_implemented_reply(unsupported_call_error(head.raw_path).message)
     if head.query.get("maintenance") == "true":
@@ -78,6 +76,23 @@ async def handle_admin(exchange: Exchange) -> Reply:
         raise PermissionDenied("iam.denied", "an admin call needs a version 4 signature in its Authorization header")
     credential = await services.find_credential(services.read_signing_key_id(head), head)
     reply: Reply = await (await services.load_admin())(exchange, credential)
+    return reply
+
+
+async def serve_metrics(
+    head: RequestHead, services: MinioServices, middleware: Middleware, request: Request, *, is_public: bool
+) -> Reply:
+    """Answers a scrape. Its token passes the same checks against guessing as a signature does."""
+    metrics = (await services.load_admin()).metrics
+    if not is_public:
+        token = head.headers.get("authorization", "").removeprefix("Bearer ")
+        request.credential = metrics.read_key_id(token)[:128]
+        await middleware.check_before_auth(request)
+        credential = await services.credentials.find(request.credential) if request.credential else None
+        metrics.authorize(token, credential)
+        request.who = f"user/{credential and credential.caller.user}"
+        await middleware.admit(request)
+    reply: Reply = await metrics.answer(head.raw_path)
     return reply
 
 

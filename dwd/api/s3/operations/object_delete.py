@@ -14,7 +14,7 @@ from dwd.api.s3.core.batch_delete import (
 )
 from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condition
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
-from dwd.api.s3.errors import s3_error
+from dwd.api.s3.errors import format_message, s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.api.s3.main_server import ReplayableBody
 from dwd.api.s3.minio.keys import normalize_key, require_unambiguous
@@ -105,7 +105,7 @@ async def _delete_batch_item(exchange: Exchange, item: DeleteItem) -> Outcome:
         if find_region_redirect(exchange, error) is not None:
             raise
         answer = s3_error(error)
-        return Outcome(key=item.key, version=item.version, code=answer.code, message=answer.message or error.message)
+        return Outcome(key=item.key, version=item.version, code=answer.code, message=format_message(error, answer))
     return Outcome(key=item.key, version=item.version, marker=deletion.version if deletion.marker else "")
 
 

@@ -188,7 +188,7 @@ async def test_quickstart_store_starts_when_its_file_must_wait(node: Node, tmp_p
     monkeypatch.setattr(provisioning, "issue_operator_certificate", AsyncMock())
     monkeypatch.setattr(provisioning, "_run_dwctl", AsyncMock(return_value=Exit.SAFETY_REFUSED))
     monkeypatch.setattr(provisioning, "_create_buckets", AsyncMock())
-    desired = SimpleNamespace(file=tmp_path / "cluster.yaml", key=None, webhooks=None, buckets=())
+    desired = provisioning.DesiredState(file=tmp_path / "cluster.yaml")
     with pytest.raises(InvalidArgument):
         await provisioning.provision(tmp_path, None, desired, node.context)
     await node.set_delay()
