@@ -50,7 +50,7 @@ def find_store(volumes: Sequence[Path]) -> Path:
     """
     for volume in volumes:
         names = list_names(volume)
-        if ".minio.sys" in names:
+        if ".minio.sys" in names and list_names(volume / ".minio.sys") != ["buckets"]:  # old scripts make only that
             hint = "give dwd a new volume, run MinIO beside it, and follow `dwctl help migrate-minio`"
             raise SafetyRefused("server.minio_data", f"{volume} holds MinIO's data, which dwd cannot read", hint=hint)
         if list_names(volume / "identity") or list_names(volume / "quickstart" / "identity"):

@@ -101,6 +101,8 @@ def test_volume_with_minio_data_is_left_alone(start, tmp_path):
     with pytest.raises(DwError, match="holds MinIO's data"):
         start("d1 d2")
     assert not list(tmp_path.rglob("?dwd"))
+    Path("d2/.minio.sys/buckets").mkdir()
+    assert start("d1 d2").folder.is_dir()
 
 
 def test_directories_may_be_added_and_reordered_but_not_dropped(start, tmp_path):
