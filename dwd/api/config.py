@@ -161,6 +161,9 @@ class S3(Section):
         default=False,
         description="Serve MinIO's metrics paths, which name buckets, on the S3 port without a token.",
     )
+    start_wait_seconds: int = Field(
+        default=0, ge=0, le=60, description="How long a request waits for a store that is being set up, before a 503."
+    )
     signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_signature_v2)] = Field(
         default=SignatureV2.AUTO,
         description=(

@@ -24,6 +24,8 @@ class GatewayOptions:
     """Whether signatures and CreateBucket requests may name a region other than `region`."""
     public_metrics: bool = False
     """Whether MinIO's metrics paths need no token."""
+    start_wait_seconds: float = 0.0
+    """How long a request waits for the store's set-up. Health probes do not wait."""
     domains: tuple[str, ...] = ()
     """Lowercase domains for virtual-hosted-style requests. If empty, only path-style requests are served."""
     website_domain: str = ""

@@ -316,7 +316,7 @@ class S3Server:
     async def _route_request(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
     ) -> Reply:
-        if self.is_setting_up():
+        if self.is_setting_up() and not await self._await_set_up(target):
             record.operation = ENDPOINT_OPERATION  # not a failure for the SLOs
             raise Unavailable("s3.failed_over", "The store is still being set up or upgraded. Please try again.")
         if is_minio_endpoint(record.method, target, headers, self._options, self.minio):
@@ -349,6 +349,13 @@ class S3Server:
         except DwError:
             record.credential = request.credential
             raise
+
+    async def _await_set_up(self, target: str) -> bool:
+        """Returns whether the store was set up within the time that a request may wait."""
+        until = self._clock.monotonic() + (0 if target.startswith("/minio/health/") else self._options.start_wait_seconds)
+        while self.is_setting_up() and self.keeps_connections and self._clock.monotonic() < until:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
+        return not self.is_setting_up()
 
     async def _serve_minio_endpoint(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord

@@ -24,6 +24,7 @@ _DEFAULTS = {
     "node.name": "n1",
     "listen.s3": ":9000",
     "s3.any_region": "true",
+    "s3.start_wait_seconds": "25",  # most clients give up their retries sooner than a busy machine starts
     "console.users": "true",
     "rest.published_on_loopback": "true",
     "telemetry.log_level": "warning",

@@ -35,7 +35,7 @@ _KEY_END, _FORMAT_FILE, _META_FILE = 33, ".minio.sys/format.json", "/xl.meta"
 async def find_hidden_keys(remote: HttpVersions, page: Sequence[str], *, after: str) -> dict[str, str] | None:
     """Returns the hidden keys below a page of listed keys, each with its reason, or None if MinIO refuses to search."""
     hidden: dict[str, str] = {}
-    listed, refusals = set(page), []
+    listed, refusals = set(page), list[DwError]()
 
     async def search(pattern: str) -> None:
         query = (("volume", remote.bucket.name), ("file", f"{pattern}/*/**{_META_FILE}"))

@@ -23,7 +23,6 @@ from dwd.meta.core.control.iam.entities import DOCUMENT, Entity
 from dwd.meta.usage import iter_bucket_usage, list_user_buckets
 from dwd.objects.access.document import read_minio_statements
 from dwd.objects.authentication import Credential
-from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply
 from dwd.runtime.observability import increments, metrics
 from dwd.runtime.observability.exposition import Form, format_samples
 
@@ -104,14 +103,38 @@ class MinioMetrics:
         async with self._turn:
             if self._context.clock.monotonic() >= self._kept_until:
                 await increments.gather_process_metrics()
-                status = await cluster_status(self._context)
-                self._samples = [*_list_cluster_samples(status), *_list_request_samples(), *await self._read_buckets()]
-                self._server = next((node.s3 for node in status.nodes if node.id == status.answered_by), "")
+                self._samples = [*await self._read_cluster(), *_list_request_samples(), *await self._read_buckets()]
                 self._kept_until, self._replies = self._context.clock.monotonic() + KEPT_SECONDS, {}
             if path not in self._replies:
                 body = "".join(self._format_families(names, is_v3=path.startswith(_V3))).encode()
                 self._replies[path] = Reply(headers={"Content-Type": Form.PROMETHEUS.value}, body=body)
             return self._replies[path]
+
+    async def _read_cluster(self) -> list[Sample]:
+        status = await cluster_status(self._context)
+        devices = [device for device in status.devices if device.state != "retired"]
+        serving = [device for device in devices if device.state in SERVING]
+        servers = {node.id: node.s3 for node in status.nodes if node.state == "up"}
+        figures = {
+            "raw_total": sum(device.total_bytes for device in serving),
+            "raw_free": sum(device.free_bytes for device in serving),
+            "drives": len(devices),
+            "drives_up": len(serving),
+            "drives_down": len(devices) - len(serving),
+            "nodes_up": len(servers),
+            "nodes_down": len(status.nodes) - len(servers),
+            "health": 0 if status.health == "unavailable" else 1,
+        }
+        if status.HasField("usable_capacity"):
+            figures |= {"total": status.usable_capacity.total_bytes, "free": status.usable_capacity.free_bytes}
+        figures |= {field.name: value for field, value in status.usage.ListFields()}
+        samples: list[Sample] = [(figure, {}, value) for figure, value in figures.items()]
+        for device in serving:
+            labels = {"drive": device.path, "server": servers.get(device.node, "")}
+            sizes = {"drive_total": device.total_bytes, "drive_used": device.used_bytes, "drive_free": device.free_bytes}
+            samples += [(figure, labels, size) for figure, size in sizes.items()]
+        self._server = servers.get(status.answered_by, "")
+        return samples
 
     async def _read_buckets(self) -> list[Sample]:
         """Returns each bucket's use, or nothing while a shard is unavailable, so that health can still be scraped."""
@@ -148,30 +171,6 @@ def _select_names(path: str) -> Iterator[tuple[str, str]]:
             yield figure, f"minio_{v2_name}"
         elif v3_path and path.startswith(_V3) and f"{_V3}/{v3_path}/".startswith(f"{path.removesuffix('/')}/"):
             yield figure, f"minio_{v3_path.replace('/', '_')}_{v3_name}"
-
-
-def _list_cluster_samples(status: ClusterStatusReply) -> Iterator[Sample]:
-    devices = [device for device in status.devices if device.state != "retired"]
-    serving = [device for device in devices if device.state in SERVING]
-    servers = {node.id: node.s3 for node in status.nodes if node.state == "up"}
-    figures = {
-        "raw_total": sum(device.total_bytes for device in serving),
-        "raw_free": sum(device.free_bytes for device in serving),
-        "drives": len(devices),
-        "drives_up": len(serving),
-        "drives_down": len(devices) - len(serving),
-        "nodes_up": len(servers),
-        "nodes_down": len(status.nodes) - len(servers),
-        "health": 0 if status.health == "unavailable" else 1,
-    }
-    if status.HasField("usable_capacity"):
-        figures |= {"total": status.usable_capacity.total_bytes, "free": status.usable_capacity.free_bytes}
-    figures |= {field.name: value for field, value in status.usage.ListFields()}
-    yield from ((figure, {}, value) for figure, value in figures.items())
-    for device in serving:
-        labels = {"drive": device.path, "server": servers.get(device.node, "")}
-        sizes = {"drive_total": device.total_bytes, "drive_used": device.used_bytes, "drive_free": device.free_bytes}
-        yield from ((figure, labels, size) for figure, size in sizes.items())
 
 
 def _list_request_samples() -> Iterator[Sample]:
