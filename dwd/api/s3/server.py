@@ -352,7 +352,9 @@ class S3Server:
 
     async def _await_set_up(self, target: str) -> bool:
         """Returns whether the store was set up within the time that a request may wait."""
-        until = self._clock.monotonic() + (0 if target.startswith("/minio/health/") else self._options.start_wait_seconds)
+        until = self._clock.monotonic() + (
+            0 if target.startswith("/minio/health/") else self._options.start_wait_seconds
+        )
         while self.is_setting_up() and self.keeps_connections and self._clock.monotonic() < until:  # noqa: ASYNC110
             await asyncio.sleep(0.1)
         return not self.is_setting_up()

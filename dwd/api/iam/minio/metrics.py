@@ -131,7 +131,11 @@ class MinioMetrics:
         samples: list[Sample] = [(figure, {}, value) for figure, value in figures.items()]
         for device in serving:
             labels = {"drive": device.path, "server": servers.get(device.node, "")}
-            sizes = {"drive_total": device.total_bytes, "drive_used": device.used_bytes, "drive_free": device.free_bytes}
+            sizes = {
+                "drive_total": device.total_bytes,
+                "drive_used": device.used_bytes,
+                "drive_free": device.free_bytes,
+            }
             samples += [(figure, labels, size) for figure, size in sizes.items()]
         self._server = servers.get(status.answered_by, "")
         return samples
@@ -152,7 +156,7 @@ class MinioMetrics:
 
     def _format_families(self, names: dict[str, str], *, is_v3: bool) -> Iterator[str]:
         for figure, name in names.items():
-            values = {}
+            values: dict[metrics.Key, float] = {}
             for labels, value in ((labels, value) for other, labels, value in self._samples if other == figure):
                 shown = {"server": self._server, **labels}
                 if api := shown.pop("api", ""):
