@@ -210,11 +210,12 @@ def test_inward_mirror_is_refused_where_this_cluster_keeps_a_repository(site):
 
 def test_inward_mirror_keeps_a_repository_that_is_added_to_its_target_later(site):
     site.create("inbox")
-    site.create("outbox", "a")
+    site.create("outbox", "a", "stray")
     site.run_first_pass(mirror_inward("outbox", "inbox", "--delete"))
     site.do(*site.add_repo("inbox", "by-name:inbox/repo"))
     files = site.contents("inbox")
-    site.s3.put_object(Bucket="inbox", Key="stray", Body=b"")
+    del files["stray"]
+    site.s3.delete_object(Bucket="outbox", Key="stray")
     until("the next pass has deleted", lambda: not site.s3.list_objects_v2(Bucket="inbox", Prefix="stray")["KeyCount"])
     assert site.contents("inbox") == files
 
