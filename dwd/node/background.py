@@ -24,7 +24,7 @@ from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.rpc.client import RemoteFragments
 from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
-from dwd.cluster.events.build import build_event_reporter
+from dwd.cluster.events.reporter import build_event_reporter
 from dwd.cluster.failover.context import LocalContext
 from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.cluster.sharding.context import ShardContext

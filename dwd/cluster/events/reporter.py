@@ -15,6 +15,11 @@ from typing import Protocol
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.ids import NodeId
+from dwd.base.version import VERSION
+from dwd.blocks.healing.context import HealContext
+from dwd.cluster.events.elections import Elections, ElectionSource
+from dwd.cluster.events.repairs import Repairs
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.events import Proposing, record
@@ -89,3 +94,15 @@ class Start:
             about=(subjects.node(row.name),),
             key=f"start/{self._node}/{self._boot}",
         )
+
+
+def build_event_reporter(
+    node: NodeId, meta: MetaClient, host: ElectionSource, healing: HealContext, clock: Clock
+) -> Reporter:
+    boot = meta.random_id()
+    sources = (
+        Start(node=node, version=VERSION, boot=boot),
+        Elections(node=node, host=host),
+        Repairs(node=node, untold=healing.worker.healed.untold, waiting=lambda: len(healing.queue), boot=boot),
+    )
+    return Reporter(sources=sources, meta=meta, topology=meta.view.topology, clock=clock)

@@ -10,7 +10,7 @@ from dwd.regions.approval_delay import DELAY
 FEATURE = Feature(
     name="approvals",
     needs=("alerting",),
-    start="dwd.features.approvals.wiring:start",
+    start="dwd.features.approvals.guard:start",
     services=(
         Service(
             name="Approvals",
@@ -22,7 +22,7 @@ FEATURE = Feature(
     workers=(
         WorkerSpec(
             "approvals.share",
-            "dwd.features.approvals.wiring:workers",
+            "dwd.features.approvals.guard:workers",
             when=has_records("approval.operation", "approval.activation"),
             wakes_on=frozenset({Part.RECORDS, Part.REGIONS}),
         ),

@@ -26,14 +26,16 @@ from dwd.base.units import format_time
 from dwd.features.approvals import threats
 from dwd.features.approvals.core.operation import Operation, State, Threat
 from dwd.features.approvals.identities import name_caller, read_identities
-from dwd.features.approvals.messages import ShareApprovalDelay, ShareOperation
+from dwd.features.approvals.messages import CancelOperation, ShareApprovalDelay, ShareOperation
 from dwd.features.approvals.notices import DirectNotice
 from dwd.features.approvals.sharing import Sharing
+from dwd.features.approvals.signals import export_gauges
 from dwd.features.approvals.store import LOCAL, RECORDS_MAX, OperationStore, fit_text
 from dwd.features.context import FeatureContext
 from dwd.net.middleware.guard import APPROVAL_REQUIRED, Change
 from dwd.net.middleware.request import Request
 from dwd.regions.approval_delay import DELAY, read_delay_seconds
+from dwd.runtime.worker import Worker
 
 OPEN_MAX = RECORDS_MAX * 3 // 4
 OPEN_PER_CALLER_MAX = 50
@@ -209,3 +211,17 @@ class ApprovalGuard:
                 raise InvalidArgument("approval.witness", "a witness cannot set a delay", hint=hint)
             await self._store.prepare_activation()
         return None if after == before else after
+
+
+def start(context: FeatureContext) -> None:
+    """Installs the guard in the node's middleware, and answers the other regions."""
+    sharing, links = Sharing(context), context.regions.links
+    context.middleware.guard = ApprovalGuard(context, sharing)
+    export_gauges(context)
+    links.serve(ShareOperation, sharing.receive_operation)
+    links.serve(ShareApprovalDelay, sharing.receive_delay)
+    links.serve(CancelOperation, sharing.receive_cancellation)
+
+
+def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    return (Sharing(context),)

@@ -55,7 +55,7 @@ FEATURE = Feature(
             when=lambda context: context.meta.view.federation() is not None,
             wakes_on=frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.RECORDS, Part.REGIONS}),
         ),
-        WorkerSpec("siem.courier", "dwd.features.audit.siem.wiring:workers", has_records("siem.sink")),
+        WorkerSpec("siem.courier", "dwd.features.audit.siem.exporter:workers", has_records("siem.sink")),
     ),
     settings=(OBJECTS, *SETTINGS),
     admin_only=("audit.", "siem."),

@@ -9,7 +9,7 @@ import pytest
 from dwd.base.cluster_file import transfer
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import MESSAGE_BYTES_MAX
-from dwd.features.apply.api.replies import describe_plan
+from dwd.features.apply.api.servicer import describe_plan
 from dwd.features.apply.planner import Change, Plan
 from dwd.pb.admin.v1.cluster_file_pb2 import ClusterFileRequest
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from hashlib import sha256
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
@@ -10,11 +11,10 @@ from pydantic import TypeAdapter, ValidationError
 from dwd.api.admin.kinds.handler import load_handlers
 from dwd.api.admin.rpc.base import Context
 from dwd.api.plugins.access import OPERATE
-from dwd.base.cluster_file.problems import SCHEMA_HINT
-from dwd.base.cluster_file.transfer import pack_content, unpack_content
+from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT
+from dwd.base.cluster_file.transfer import PAYLOAD_BYTES_MAX, build_size_error, pack_content, unpack_content
 from dwd.base.errors import Busy, Conflict, InvalidArgument, SafetyRefused
 from dwd.features.apply.api.executor import Executor
-from dwd.features.apply.api.replies import describe_plan, shorten_notes
 from dwd.features.apply.buckets.model import Bucket
 from dwd.features.apply.buckets.writer import write_setting
 from dwd.features.apply.entries import require_small_entry
@@ -26,6 +26,9 @@ from dwd.pb.admin.v1 import cluster_file_pb2 as pb
 from dwd.pb.admin.v1 import cluster_file_pb2_grpc
 
 _SECTIONS = TypeAdapter(dict[str, dict[str, Any]])
+
+NOTES_MAX = 1_000
+_FRAMING_BYTES = 4
 
 
 class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
@@ -99,3 +102,40 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
     async def _create_planner(self, context: Context, *, prune: bool, memory: Memory | None = None) -> Planner:
         role = self._context.role_of(peer_of(context))
         return Planner(await load_handlers(self._context), role, prune=prune, memory=memory)
+
+
+def describe_plan(plan: Plan, *, despite_problems: bool = False) -> pb.ClusterFilePlan:
+    """Returns a reply that lists every change in one gRPC message. Raises InvalidArgument if there are too many.
+
+    If space runs out, the values of new entries are omitted first, because the file shows them.
+    """
+    reply, digest = pb.ClusterFilePlan(unchanged=plan.unchanged, notes=shorten_notes(plan.notes)), sha256()
+    for problem in plan.problems[:PROBLEMS_MAX]:
+        reply.problems.add(path=problem.path, message=problem.message, hint=problem.hint)
+    reply.losses.extend(plan.losses[:NOTES_MAX])
+    listed = [
+        (change, messages.add(action=change.action, section=change.section, name=change.name, abridged=True))
+        for changes, messages in ((plan.changes, reply.changes), (plan.kept, reply.kept))
+        for change in (changes if despite_problems or not plan.problems else ())
+    ]
+    free_bytes = PAYLOAD_BYTES_MAX - sum(message.ByteSize() + _FRAMING_BYTES for _, message in listed)
+    if free_bytes < 0:
+        raise build_size_error("the number of changes that one plan can list")
+    for change, message in sorted(listed, key=lambda pair: pair[0].action == "create"):
+        digest.update(repr(change).encode())
+        values = pb.ClusterFileChange(before=change.before, after=change.after)
+        if (size := values.ByteSize()) <= free_bytes:
+            free_bytes -= size
+            message.MergeFrom(values)
+            message.abridged = False
+    reply.hash = digest.hexdigest()[:16]
+    return reply
+
+
+def shorten_notes(notes: list[str]) -> list[str]:
+    """Truncates the notes to NOTES_MAX.
+
+    The last notes are kept, because the warnings follow the less important notes about omitted fields.
+    """
+    excess = len(notes) - NOTES_MAX
+    return [f"{excess:,} earlier notes are not shown", *notes[excess:]] if excess > 0 else notes

@@ -29,16 +29,20 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.formats.audit.records import Record
 from dwd.base.ids import stamp_ms
 from dwd.base.units import HOUR_MS, KIB
+from dwd.features.audit.recording.context import AuditContext
 from dwd.features.audit.recording.core.queries import Head
-from dwd.features.audit.recording.metrics import SIEM_EVENTS
+from dwd.features.audit.recording.metrics import SIEM_EVENTS, SIEM_LAG
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
+from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.audit.siem.core.events import shorten_record
 from dwd.features.audit.siem.core.sinks import Cursor, Receipt, Sink
+from dwd.features.audit.siem.delivery import cluster_name, deliver
 from dwd.features.audit.siem.store import SinkStore
+from dwd.features.context import FeatureContext
 from dwd.meta.records import Kept
 from dwd.runtime.delivery import Destination, start_rounds
 from dwd.runtime.tasks import Tasks
-from dwd.runtime.worker import Progress
+from dwd.runtime.worker import Progress, Worker
 
 BATCH_RECORDS = 200
 BATCH_BYTES = 256 * KIB
@@ -279,3 +283,18 @@ class Outbox:
         )
         _log.warning("moved the cursor of a sink", sink=sink, reason=why)
         return replace(cursor, next=to, previous=b"")
+
+
+async def workers(context: FeatureContext) -> tuple[Worker, ...]:
+    """Builds the SIEM exporter and registers its lag gauge."""
+
+    async def send(sink: Sink, secret: str, records: Sequence[Record]) -> Receipt:
+        return await deliver(sink, secret, records, cluster_name(context.meta.view))
+
+    store = SinkStore(context.meta, context.clock, context.keyring())
+    tasks = Tasks("siem", lambda sink, error: _log.error("sending failed", sink=sink, exc_info=error))
+    audit = context.get(AuditContext)
+    outbox = Outbox(audit.recorder, audit.reader, retention_context(context).history, context.clock)
+    exporter = SiemExporter(store, outbox, send, context.clock, await context.stack.enter_async_context(tasks))
+    context.stack.callback(SIEM_LAG.watch(exporter.lags))
+    return (exporter,)

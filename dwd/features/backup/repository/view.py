@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from operator import itemgetter
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError
@@ -19,13 +20,13 @@ from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error
 from dwd.features.backup.repository.core.nodes import Partition, Root, Run
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
+from dwd.features.backup.repository.core.pages import apply_row_changes
 from dwd.features.backup.repository.core.placed_rows import decode_place, decode_placed_row, object_size, weigh
 from dwd.features.backup.repository.core.ranges import group_nearby
 from dwd.features.backup.repository.core.rows import Row, decode_sort_key, sort_key, sort_prefix
 from dwd.features.backup.repository.core.run_files import PageEntry
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
 from dwd.features.backup.repository.index_files import IndexFiles
-from dwd.features.backup.repository.merge import merge_changes
 from dwd.features.backup.repository.repository import READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
 from dwd.features.backup.repository.spool import END, Spool
 from dwd.features.backup.repository.tree_reader import TreeReader
@@ -38,6 +39,8 @@ DECODED_AT_ONCE = 1_024
 VERSION_NUMBER_BYTES = 8
 """The length of the end of a sort key, in which the versions of one key differ."""
 EVERYTHING = Scope()
+
+_KEY = itemgetter(0)
 
 
 class View:
@@ -312,3 +315,16 @@ def _bound(scope: Scope, after: VersionName | None, last: VersionName | None = N
 
 def _decode_rows(rows: list[Row], bodies: dict[bytes, bytes]) -> list[SavedVersion]:
     return [decode_placed_row(key, row, bodies) for key, row in rows]
+
+
+async def merge_changes(rows: list[Row], changes: Spool, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
+    """Yields batches of rows with the changes applied, for the sort keys above `after` and up to `last`."""
+    while batch := await changes.read_batch(after, last):
+        yield await asyncio.to_thread(apply_row_changes, _slice_rows(rows, after, batch[-1][0]), batch)
+        after = batch[-1][0]
+    if rest := _slice_rows(rows, after, last):
+        yield rest
+
+
+def _slice_rows(rows: list[Row], after: bytes, last: bytes) -> list[Row]:
+    return rows[bisect_right(rows, after, key=_KEY) : bisect_right(rows, last, key=_KEY)]

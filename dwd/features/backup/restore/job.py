@@ -18,9 +18,10 @@ from dwd.base.errors import (
     Unavailable,
     VersionRefused,
 )
+from dwd.base.estimates import Work
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
-from dwd.base.units import format_bytes
+from dwd.base.units import counted, format_bytes
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
 from dwd.features.backup.core.saved import Scope
@@ -29,16 +30,17 @@ from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.restore import attempts, destination, history, outcome, records
+from dwd.features.backup.restore.attempts import shards_of
 from dwd.features.backup.restore.completion import dismiss_completed
+from dwd.features.backup.restore.core.projection import Step, project_restore
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.destination import execute_commands, make_deleting_error
-from dwd.features.backup.restore.duration import describe_duration
 from dwd.features.backup.restore.gaps import GAPS_MAX, list_gaps
 from dwd.features.backup.restore.history import Proof, Restoration
 from dwd.features.backup.restore.item_loop import Tally
 from dwd.features.backup.restore.item_step import process_items, save_position
 from dwd.features.backup.restore.notices import announce_restores
-from dwd.features.backup.restore.peers import RestorePeers
+from dwd.features.backup.restore.peers import RestorePeers, find_crew
 from dwd.features.backup.restore.planner import (
     BEGIN,
     OBJECTS,
@@ -50,6 +52,7 @@ from dwd.features.backup.restore.progress import clear_pending_state, manual_ste
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source, requested_view
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.restore.speeds import read_speeds
 from dwd.features.backup.restore.superseded import end_superseded
 from dwd.meta.core.control.backup_rules import Resumed
 from dwd.meta.core.control.rows import Standing
@@ -347,3 +350,30 @@ class RestoreKind:
                     f"named key {name} was disabled later and remains disabled: see `dwctl keyring enable`"
                 )
         return replace(control, named_keys=tuple(keys.items()))
+
+
+async def describe_duration(
+    source: Source, peers: RestorePeers | None, work: Mapping[Step, Work], read_bytes_per_second: float
+) -> list[str]:
+    """Returns the projected time on the nodes that can take part now, and the lines that say what it rests on."""
+    dr, spec = source.dr, source.spec
+    crew, absent = await find_crew(
+        dr,
+        peers if spec.reads_all_names else None,
+        spec.repo,
+        source.view.manifest.id,
+        shards=len(shards_of(dr, spec)),
+    )
+    measured = await read_speeds(dr, spec.repo)
+    projection = project_restore(
+        work, crew, measured, bytes_per_second=spec.bytes_per_second, read_bytes_per_second=read_bytes_per_second
+    )
+    lines = [f"projected time: {projection}", *projection.basis]
+    if not measured:
+        lines.append("later plans use the measured speed of a restore, or of `dwctl drill run full-restore`")
+    if absent:
+        lines.append(
+            f"{counted(absent, 'other node takes', 'other nodes take')} no part: a node must answer, "
+            "and be able to read the repository"
+        )
+    return lines
