@@ -164,6 +164,8 @@ class JobKind(Protocol):
 
     async def verify(self, job: RunningJob) -> None:
         """Raises unless the job has reached its goal. It runs after the last step. The default checks nothing."""
+        del job
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cleans up after the job is canceled at any step. It must be idempotent. The default does nothing."""
+        del job
