@@ -82,6 +82,7 @@ class TestSeaweedFs(OnSecondServer):
 
 class TestMoto(OnSecondServer):
     kind = "moto"
+    supports: ClassVar = OnSecondServer.supports - {Feature.CONTENT_MD5}
     tells_parts: ClassVar = False  # it compares If-Match with the ETag of the part
     names_missing_uploads: ClassVar = False  # it answers with a page about a KeyError
 
@@ -95,7 +96,7 @@ class TestMinio(OnSecondServer):
 @pytest.mark.campaign
 class TestGarage(OnSecondServer):
     kind = "garage"
-    supports: ClassVar = set()
+    supports: ClassVar = {Feature.CONTENT_MD5}
     headers: ClassVar = replace(HEADERS, tags={})
 
 
@@ -107,5 +108,5 @@ class TestCeph(OnSecondServer):
 
     async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:
         second.client().put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
-        assert await bucket.detect_features("") == {Feature.TAGS, Feature.OBJECT_LOCK}
+        assert await bucket.detect_features("") == {Feature.TAGS, Feature.OBJECT_LOCK, Feature.CONTENT_MD5}
         assert [await S3Target(bucket, "").put("a", [data]) for data in (b"1", b"2")] == [True, False]
