@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from dwd.features.vulnerabilities.core.values import Component, NodeScan, ScanOutcome
 from dwd.features.vulnerabilities.inventory import list_installed_components
-from dwd.features.vulnerabilities.startup import FAILING, UNKNOWN
+from dwd.features.vulnerabilities.metrics import FAILING, UNKNOWN
 from dwd.runtime.observability import metrics
 
 

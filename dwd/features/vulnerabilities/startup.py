@@ -6,18 +6,8 @@ Importing this module declares the scan gauges, so that every node has them.
 from __future__ import annotations
 
 from dwd.features.context import FeatureContext
+from dwd.features.vulnerabilities import metrics  # noqa: F401 - it declares the gauges
 from dwd.features.vulnerabilities.config import Advisories
-from dwd.runtime.observability.metrics import Audience, gauge
-
-FAILING = gauge(
-    "dwd.advisories.failing",
-    "Known vulnerabilities on this node that meet the severity threshold and are not ignored",
-    "{finding}",
-    needed_by=Audience.ON_CALL,
-)
-UNKNOWN = gauge(
-    "dwd.advisories.unknown", "1 while this node's self-scan is incomplete or overdue", needed_by=Audience.ON_CALL
-)
 
 
 async def start(context: FeatureContext) -> None:
