@@ -27,6 +27,7 @@ from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.consistency import require_region_can_serve, sync_strong_key
 from dwd.objects.context import Context, propose
+from dwd.objects.core.edits import keep_edits
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
@@ -95,7 +96,7 @@ def build_restore_command(row: ObjectRow, bucket: BucketRow, until_unix_ms: int)
             key=row.key,
             version=NULL_VERSION if row.version == CURRENT else row.version,
             seen=row.changed,
-            headers=encode_headers(headers),
+            headers=keep_edits(row.headers, encode_headers(headers)),
         ),
         storage_class=STANDARD if until_unix_ms else headers.storage_class or STANDARD,
         until_unix_ms=until_unix_ms,

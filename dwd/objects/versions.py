@@ -276,8 +276,8 @@ async def lock_version(
 async def _commit_lock(context: Context, caller: Caller, row: BucketRow, command: LockVersion, deadline: float) -> int:
     """Commits the lock and returns the version's internal id.
 
-    It first records the editor for an undo, which is harmless if the lock is then refused. The audit log gets the old
-    and the new lock.
+    It first records the editor for an undo, which ignores the record if the lock is then refused. The audit log gets
+    the old and the new lock.
     """
     query, writer = HeadObject(bucket=row.name, key=command.key, version=command.version), identify_writer(caller)
     while True:  # until the deadline

@@ -12,6 +12,8 @@ from dataclasses import replace
 from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
+from dwd.base.errors import PermissionDenied
+from dwd.base.formats.classification import UNCLASSIFIED, Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION
@@ -22,12 +24,15 @@ from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.trash.commands import Cause, TrashEntry
 from dwd.objects.at_rest import object_encryption
+from dwd.objects.class_retention import require_class_kept
 from dwd.objects.core.edits import Reverted, revert_edits
-from dwd.objects.core.headers import decode_returning_headers
+from dwd.objects.core.headers import decode_headers, decode_returning_headers
 from dwd.objects.encryption import EncryptionMode
+from dwd.objects.values import Caller
 
 NO_END = Stamp(1 << 62)
 _NEVER = Stamp(0)
+_ADMIN = Caller(user=UNDO_USER, access_key="", admin=True)
 MISSING_MAX = 2_000
 """The most destroyed versions of one key that a decision names."""
 
@@ -97,6 +102,9 @@ class Selection:
     """The job, as the writer of its changes."""
     undo_periods: tuple[tuple[int, int], ...] = ()
     """When earlier undos ran. Without a trash, nothing else explains the tombstones of the keys that they removed."""
+    classes: Classification = UNCLASSIFIED
+    """The bucket's data classes. Tags stay if they make a class hold or retain a version at `now_unix_ms`."""
+    now_unix_ms: int = 0
 
     def is_recorded(self, stamp: int) -> bool:
         return stamp > self.recorded_after
@@ -107,7 +115,13 @@ class Selection:
         return self.spec.selects(writer) or (writer == LIFECYCLE_RULE and self.expiry[0] <= stamp < self.expiry[1])
 
     def revert_edits(self, row: ObjectRow) -> Reverted:
-        return revert_edits(row.headers, row.lock, self.spec.since, self.selects)
+        reverted = revert_edits(row.headers, row.lock, self.spec.since, self.selects)
+        if self.classes.has_retention_or_hold:
+            try:
+                require_class_kept(self.classes, _ADMIN, row, decode_headers(reverted.headers), self.now_unix_ms)
+            except PermissionDenied:
+                return revert_edits(row.headers, row.lock, self.spec.since, self.selects, keeps_tags=True)
+        return reverted
 
 
 class _Removal(NamedTuple):

@@ -169,6 +169,8 @@ async def open_scanner(
     selection = replace(
         selection,
         created=bucket.created,
+        classes=dr.meta.view.classification(bucket.name),
+        now_unix_ms=dr.clock.unix_ms(),
         recorded_after=Stamp(0) if is_archived else (await coverage.read_reach(dr, bucket)).start,
         is_versioned=bucket.versioning is not Versioning.OFF,
     )

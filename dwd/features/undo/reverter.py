@@ -22,13 +22,14 @@ from dwd.features.undo.spec import UNDO_USER
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches
-from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
+from dwd.meta.core.shard.commands import BATCH_MAX, DescribeObject, Reversion, RevertKeys
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
+from dwd.objects.class_retention import classification_of, rules_changed_error
 from dwd.objects.context import lock_for, propose
 from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
 from dwd.objects.versions import build_description
@@ -156,12 +157,17 @@ class Reverter:
 async def revert_edits(dr: DrContext, bucket: BucketRow, selection: Selection, rows: Sequence[ObjectRow]) -> None:
     """Reverts the selected edits of those versions that still exist."""
 
+    def build(row: ObjectRow, headers: bytes, current: BucketRow) -> DescribeObject:
+        if classification_of(dr.meta.view, current) != selection.classes:
+            raise rules_changed_error(current.name)  # the job then decides again
+        return build_description(row, headers, current)
+
     async def revert(listed: ObjectRow) -> None:
         query = HeadObject(bucket=bucket.name, key=listed.key, version=listed.version)
         row = (await dr.meta.read(query, deadline=dr.deadline())).object
         if row and (headers := selection.revert_edits(row).headers) != row.headers:
             try:
-                await propose(dr.objects, bucket, partial(build_description, row, headers), deadline=dr.deadline())
+                await propose(dr.objects, bucket, partial(build, row, headers), deadline=dr.deadline())
             except (Conflict, NotFound) as error:  # a client has changed it, so the page is read again
                 raise Unavailable(error.code, error.message) from error
 

@@ -15,7 +15,7 @@ _LABELS = {
     Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
     Outcome.GOES: ("go", "went"),
     Outcome.EDITS_REVERTED: ("get their tags or ACL back", "got their tags or ACL back"),
-    Outcome.EDITS_STAY: ("have an edited lock, or too many edits, left alone",) * 2,
+    Outcome.EDITS_STAY: ("have edits that cannot be reverted, left alone",) * 2,
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
     Outcome.STAYS_DELETED: ("were also created after --since, left in the trash",) * 2,
     Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,

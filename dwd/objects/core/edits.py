@@ -42,7 +42,7 @@ class Reverted(NamedTuple):
     headers: bytes
     has_matched: bool = False
     is_partial: bool = False
-    """Whether a selected edit stays: it changed the lock, or its earlier value is no longer known."""
+    """Whether a selected edit stays: it changed the lock or tags that must stay, or its earlier value is unknown."""
 
 
 def record_edit(old: bytes, new: bytes, writer: Writer, unix_ms: int) -> bytes:
@@ -57,29 +57,53 @@ def record_lock_edit(headers: bytes, before: Lock, writer: Writer, unix_ms: int)
     return _encode(headers, [*_decode(headers), _Edit(unix_ms, *writer[:2], LOCK, _format_lock(before))], {})
 
 
-def revert_edits(headers: bytes, lock: Lock, since: Stamp, selects: Callable[[Stamp, Writer], bool]) -> Reverted:
+def keep_edits(old: bytes, new: bytes) -> bytes:
+    """Returns the headers `new` with the edits of `old`, for a change that touches neither tags nor ACL."""
+    return _encode(new, edits, {}) if (edits := _decode(old)) else new
+
+
+def revert_edits(
+    headers: bytes, lock: Lock, since: Stamp, selects: Callable[[Stamp, Writer], bool], *, keeps_tags: bool = False
+) -> Reverted:
     """Reverts the selected edits of tags and ACL, unless an edit that stays has followed.
 
     Locks are only compared, because an undo must not release a retention or a legal hold.
     """
-    kept, values, settled, locks = list[_Edit](), dict[str, object](), set[str](), list[str]()
-    has_matched = is_lost = False
+    kept, values, locks = list[_Edit](), dict[str, object](), list[tuple[str, bool]]()
+    settled, has_matched, is_lost = {"tags"} if keeps_tags else set[str](), False, False
     for edit in reversed(_decode(headers)):
         stamp = stamp_from_unix_ms(edit.unix_ms)
         is_selected = selects(stamp, edit.writer)
         has_matched |= is_selected
         if edit.name == _JOINED:
             is_lost = is_selected or (edit.writer == UNKNOWN and stamp >= since)
+        elif edit.name == LOCK:
+            locks.append((edit.before, is_selected))
         elif not is_selected:
             settled.add(edit.name)
-        elif edit.name == LOCK and LOCK not in settled:
-            locks.append(edit.before)
         elif edit.name not in settled:
             values[edit.name] = json.loads(edit.before)
             continue
         kept.insert(0, edit)
-    is_relocked = bool(locks) and locks[-1] != _format_lock(lock)
-    return Reverted(_encode(headers, kept, values) if values else headers, has_matched, is_lost or is_relocked)
+    is_partial = is_lost or keeps_tags or _is_relocked(lock, locks)
+    return Reverted(_encode(headers, kept, values) if values else headers, has_matched, is_partial)
+
+
+def _is_relocked(lock: Lock, edits: list[tuple[str, bool]]) -> bool:
+    """Returns whether selected edits have left another retention or hold. Each edit is (before, is_selected).
+
+    The edits come newest first. They include refused requests, so one counts only for what it has really changed.
+    """
+    for part in (0, 2):  # the retention and the hold
+        value = current = _format_lock(lock).rpartition(" ")[part]
+        for before, is_selected in edits:
+            if is_selected:
+                value = before.rpartition(" ")[part]
+            elif value != before.rpartition(" ")[part]:
+                break
+        if value != current:
+            return True
+    return False
 
 
 def _format_lock(lock: Lock) -> str:

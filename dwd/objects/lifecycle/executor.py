@@ -26,6 +26,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import MOVED_MAX, AbortUpload, Expired, ExpireVersions, Moved, MoveVersions
 from dwd.objects.attribution import encode_marker_headers
+from dwd.objects.core.edits import keep_edits
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -148,7 +149,7 @@ class ActionExecutor:
 def _build_move(action: DueVersion, storage_class: str) -> Moved:
     row = action.version.object
     headers = encode_headers(replace(decode_headers(row.headers), storage_class=storage_class, restored_until_ms=0))
-    return Moved(key=row.key, version=row.version, seen=row.changed, headers=headers)
+    return Moved(key=row.key, version=row.version, seen=row.changed, headers=keep_edits(row.headers, headers))
 
 
 def _batch_moves(due: Sequence[DueVersion], storage_class: str) -> Iterator[list[Moved]]:

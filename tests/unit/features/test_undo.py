@@ -9,10 +9,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.formats.classification import Classification, DataClass, Hold, Label
 from dwd.base.ids import job_name
 from dwd.base.units import format_instant
-from dwd.base.versions import Versioning
+from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.catalogue.entries import Policy, policies
@@ -21,6 +22,7 @@ from dwd.features.undo.decisions import Decision, Outcome, Selection
 from dwd.features.undo.job import UndoKind
 from dwd.features.undo.overwriter import Overwriter
 from dwd.features.undo.planner import list_decisions
+from dwd.features.undo.reverter import revert_edits
 from dwd.features.undo.scan import Scanner
 from dwd.features.undo.spec import KIND, parse_spec
 from dwd.meta.core.control.documents import OBJECT_LOCK
@@ -40,9 +42,12 @@ from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encod
 from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.lifecycle.executor import _build_move
 from dwd.objects.new_objects import encode_access
+from dwd.objects.restore import build_restore_command
 from dwd.objects.setting_history import CHANGES_MAX, SettingChange, trim_history
 from dwd.objects.values import Caller, CopySource, ObjectHeaders
+from dwd.objects.versions import build_description
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.dr_node import backup_kinds, dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -821,9 +826,63 @@ async def test_undo_fails_until_an_edited_lock_is_set_back(site):
     await site.objects.lock_version(OWNER, "photos", "a", hold=True, deadline=soon())
     arguments = {"bucket": "photos", "since": await now()}
     await site.objects.lock_version(THIEF, "photos", "a", hold=False, deadline=soon())
-    assert "edited lock, or too many edits, left alone: 1 ('a')" in (await site.node.run(KIND, **arguments)).error
+    assert "edits that cannot be reverted, left alone: 1 ('a')" in (await site.node.run(KIND, **arguments)).error
     await site.objects.lock_version(OWNER, "photos", "a", hold=True, deadline=soon())
     assert not (await site.node.run(KIND, check="true", **arguments)).error
+
+
+@pytest.mark.parametrize("answer", ["shorten", "hold", "prolong"])
+async def test_only_a_change_of_the_retention_accepts_an_edited_retention(site, answer):
+    await site.objects.set_document(OWNER, "photos", OBJECT_LOCK, encode_rule(LockRule()), deadline=soon())
+    await write(site, OWNER, a=b"1")
+    since = await now()
+    short, bad, long = (Lock(mode=LockMode.COMPLIANCE, until_unix_ms=CLOCK.unix_ms() + n * 10**7) for n in (1, 2, 3))
+    await site.objects.lock_version(THIEF, "photos", "a", retention=bad, deadline=soon())
+    if answer == "shorten":
+        with pytest.raises(PermissionDenied):
+            await site.objects.lock_version(OWNER, "photos", "a", retention=short, deadline=soon())
+    else:
+        change = {"hold": True} if answer == "hold" else {"retention": long}
+        await site.objects.lock_version(OWNER, "photos", "a", **change, deadline=soon())
+    for check in ("false", "true"):
+        await undo(site, since, access_key="leaked", check=check, fails="" if answer == "prolong" else INCOMPLETE)
+
+
+@pytest.mark.parametrize("is_held_late", [False, True])
+async def test_undo_keeps_the_tag_of_a_held_class_and_reverts_the_acl(site, monkeypatch, is_held_late):
+    def hold(*_):
+        label = Label(data_class=DataClass.PHI, tag=("class", "phi"))
+        classes = Classification(labels=(label,), holds=(Hold(name="case", data_class=DataClass.PHI),))
+        monkeypatch.setattr(type(site.meta.view), "classification", lambda *_: classes)
+        return 0
+
+    await write(site, OWNER, a=b"1")
+    since = await now()
+    await edit(site, THIEF, "a", tags={"class": "phi"}, access=PUBLIC)
+    if is_held_late:
+        monkeypatch.setattr("dwd.features.undo.job.revert_edits", lambda *given: hold() or revert_edits(*given))
+    else:
+        hold()
+    for check in ("false", "true"):
+        assert "cannot revert: 1" in (await undo(site, since, check=check, fails=INCOMPLETE)).error
+    headers = decode_headers((await list_rows(site))[0].headers)
+    assert (headers.tags, headers.access) == ({"class": "phi"}, "")
+
+
+@pytest.mark.parametrize("is_transition", [False, True])
+async def test_edit_is_reverted_after_a_transition_or_a_restore_from_a_tier(site, is_transition):
+    await write(site, OWNER, a=b"1")
+    since = await now()
+    await edit(site, THIEF, "a", access=PUBLIC)
+    (row,), bucket = await list_rows(site), site.meta.view.bucket("photos")
+    moved = build_restore_command(row, bucket, 1).version
+    if is_transition:
+        moved = _build_move(SimpleNamespace(version=SimpleNamespace(object=row)), "COLD")
+    await site.meta.keyed(build_description(row, moved.headers, bucket), deadline=soon())
+    await undo(site, since, access_key="leaked")
+    (row,) = await list_rows(site)
+    assert decode_headers(row.headers) == replace(decode_headers(moved.headers), access="")
+    assert read_writer(row.headers).key == OWNER.access_key
 
 
 async def test_undo_says_that_a_rule_will_expire_the_version_again(site):
