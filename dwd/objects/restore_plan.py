@@ -229,22 +229,44 @@ def _is_object(row: ObjectRow | None) -> bool:
     return row is not None and not row.marker
 
 
+def build_filter(allows: Callable[[Step], bool]) -> Callable[[Step], bool]:
+    """Returns a filter for the steps of one plan, in their order.
+
+    After a write that is not allowed, it drops the key's remaining steps. An older version would become current.
+    """
+    refused_key = ""
+
+    def accepts(step: Step) -> bool:
+        nonlocal refused_key
+        is_allowed = step.row.key != refused_key and allows(step)
+        if not is_allowed and (step.in_place or step.as_latest):
+            refused_key = step.row.key
+        return is_allowed
+
+    return accepts
+
+
 async def preview(
     meta: MetaClient, clock: Clock, scope: Scope, allows: Callable[[Step], bool] = lambda _: True
 ) -> tuple[list[Step], bool]:
     """Returns the allowed steps that a few seconds can plan, and whether those are all."""
-    steps, limit = list[Step](), clock.monotonic() + PREVIEW_SECONDS
+    steps, limit, accepts = list[Step](), clock.monotonic() + PREVIEW_SECONDS, build_filter(allows)
     async with aclosing(iter_pages(meta, clock, scope)) as pages:
         async for page in pages:
-            steps += filter(allows, page.steps)
+            steps += filter(accepts, page.steps)
             if not page.is_last and (len(steps) >= PREVIEW_STEPS or clock.monotonic() > limit):
                 return steps, False
     return steps, True
 
 
 def list_offers(steps: Sequence[Step], *, is_whole: bool) -> list[Offer]:
-    """Returns the last deletion, and if that is less, all deletions. The last began after a pause or an upload."""
+    """Returns the last deletion, and if that is less, all deletions. The last began after a pause or an upload.
+
+    The first keys tell nothing about the times of the others, so a partial plan offers only all deletions, since 0.
+    """
     returning = sorted((step for step in steps if step.outcome is Outcome.RESTORED), key=lambda step: -step.removed)
+    if not is_whole:
+        return [Offer(0, len(returning), sum(step.row.size for step in returning), is_whole)]
     count = written = 0
     for step in returning:
         if step.removed < written or (

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import random  # noqa: TID251 - seeded
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 import dwd.node.features  # noqa: F401 - registers the settings
+from dwd.api.console.rendering import Renderer
+from dwd.api.console.user_site import trash as user_trash
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
+from dwd.base.writers import CLUSTER
 from dwd.features.approvals.trash import list_shortened_periods
 from dwd.features.trash import restore_job
 from dwd.features.trash.api import TrashServicer
@@ -24,6 +28,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
+from dwd.objects.restore_steps import apply_step
 from dwd.pb.admin.v1.trash_pb2 import ListTrashBucketsRequest, ListTrashEntriesRequest
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -199,6 +204,61 @@ async def test_deleted_bucket_returns_with_its_history(store):
     assert (await store.run_job("restore", since=since)).startswith("6 entries: 5 already restored, 1 skipped")
     assert [(row.key, row.version) for row in await store.list_rows()] == [(row.key, row.version) for row in rows]
     assert await store.read_all() == {"a": b"2"}
+
+
+async def restore_folder(store, monkeypatch, since, may_read=lambda _: True):
+    """Restores the bucket as the console does for a user."""
+    bucket = store.meta.view.bucket("photos")
+    context = store.parts.objects
+    monkeypatch.setattr(user_trash, "list_keys", AsyncMock())
+    monkeypatch.setattr(user_trash, "_may_restore", lambda _, row, __: not row.marker and may_read(row))
+    monkeypatch.setattr(user_trash, "_apply_step", lambda _, __, step: apply_step(context, bucket, CLUSTER, step))
+    view = SimpleNamespace(
+        bucket="photos",
+        arguments={"prefix": ""},
+        services=SimpleNamespace(node=store.feature_context, objects=context),
+        load_access=AsyncMock(return_value=SimpleNamespace(row=bucket)),
+    )
+    await user_trash._restore_folder(view, {"since": since, "after": "", "restored": "", "expiring": ""})
+
+
+@pytest.mark.parametrize("newer", [None, b"secret"])
+async def test_older_version_stays_in_the_trash_if_a_user_cannot_restore_the_newer(store, monkeypatch, newer):
+    monkeypatch.setattr(restore_plan, "KEY_STEPS_MAX", 1)
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"1", newer)
+    await store.write("b", b"2")
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    for row in await store.list_rows():
+        await store.objects.delete_version(OWNER, "photos", row.key, version_id(row), deadline=soon())
+    await restore_folder(store, monkeypatch, since, lambda row: row.size == 1)
+    assert await store.read_all() == {"b": b"2"}
+
+
+async def test_partial_preview_takes_no_time_from_its_first_keys(store, monkeypatch):
+    monkeypatch.setattr(restore_plan, "PREVIEW_STEPS", 2)
+    for key in "dcba":
+        await later()
+        await store.write(key, b"1", None)
+    request = ListTrashEntriesRequest(bucket="photos", plan=True)
+    (offer,) = (await TrashServicer(store.feature_context).ListTrashEntries(request, None)).offers
+    assert (offer.since_unix_ms, offer.objects, offer.is_whole) == (0, 2, False)
+    await restore_folder(store, monkeypatch, "")
+    assert "".join(await store.read_all()) == "abcd"
+    (offer,) = (await TrashServicer(store.feature_context).ListTrashEntries(request, None)).offers
+    assert not offer.objects, "later keys may still be deleted, so the offer stays"
+
+
+@pytest.mark.parametrize("is_operator", [False, True])
+async def test_page_asks_for_a_time_if_the_preview_is_partial(is_operator):
+    view = SimpleNamespace(
+        arguments={"bucket": "photos", "prefix": ""}, is_operator=is_operator, may=lambda _: is_operator
+    )
+    values = {"rows": [], "offers": restore_plan.list_offers([], is_whole=False), "note": "", "first": "", "later": ""}
+    page = await Renderer().render("trash.html", "entries", values, view=view)
+    assert all(words in page for words in ("All deletions", "Restore all deleted files", "Deleted since"))
+    assert not any(words in page for words in ("The last deletion", "@0.000", "%400.000", "&lt;"))
 
 
 async def test_removed_delete_marker_does_not_hide_an_object_again(store):

@@ -39,7 +39,7 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
 from dwd.objects.iam.generations import predates_user
 from dwd.objects.part_access import may_upload
-from dwd.objects.restore_plan import Outcome, Scope, Step, iter_pages, list_offers, preview
+from dwd.objects.restore_plan import Outcome, Scope, Step, build_filter, iter_pages, list_offers, preview
 from dwd.objects.restore_steps import Result, apply_step, describe_expiry, run_steps
 from dwd.objects.trash_entries import format_cursor, parse_cursor
 
@@ -121,13 +121,14 @@ async def _restore_folder(view: UserView, form: Arguments) -> Done:
     prefix, after, node = view.arguments["prefix"], unquote(form["after"]), view.services.node
     _ = await list_keys(view, prefix, limit=1)
     access, began = await view.load_access(), node.clock.monotonic()
-    since = stamp_from_unix_ms(parse_time(form["since"], node.clock.unix_ms(), code="trash.arguments"))
-    scope = Scope(bucket=view.bucket, created=access.row.created, prefix=prefix, since=since)
+    since_ms = parse_time(form["since"], node.clock.unix_ms(), code="trash.arguments") if form["since"] else 0
+    scope = Scope(bucket=view.bucket, created=access.row.created, prefix=prefix, since=stamp_from_unix_ms(since_ms))
+    accepts = build_filter(partial(_is_offered, access, prefix))
     result, last = Result(expiring=parse_number(form["expiring"]) or 0), ""
     result.add(Outcome.RESTORED, parse_number(form["restored"]) or 0)
     async with aclosing(iter_pages(node.meta, node.clock, scope, after)) as pages:
         async for page in pages:
-            steps = [step for step in page.steps if _is_offered(access, prefix, step)]
+            steps = list(filter(accepts, page.steps))
             if failures := await run_steps(view.services.objects, steps, partial(_apply_step, view, access), result):
                 shown = (describe_failure(key, simplify_error(error)) for key, error in failures[:FAILURES_SHOWN])
                 message = f"restored {counted(result.count(Outcome.RESTORED), 'file')}. Failed: {'; '.join(shown)}"
