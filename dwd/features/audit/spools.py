@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome
+from dwd.base.ids import stamp_ms
 from dwd.cluster.decommission.arguments import Details
 from dwd.cluster.decommission.gather import Survey
 from dwd.features.audit.recording.ports import AuditLog
@@ -11,6 +12,8 @@ from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import RunningJob
 
 POLL_SECONDS = 0.5
+SILENT_MARGIN_MS = 300_000
+"""A silent node is assumed to have delivered the events from this long before it went down."""
 
 
 async def wait_for_spool(survey: Survey, audit: AuditLog, job: RunningJob, leaving: Details) -> None:
@@ -42,11 +45,15 @@ async def wait_for_spool(survey: Survey, audit: AuditLog, job: RunningJob, leavi
 
 
 async def describe_spooled_events(survey: Survey, until_ms: int) -> list[str]:
-    """Returns a sentence for each node that has failed to deliver events from before `until_ms`, or 0 for now."""
+    """Returns a sentence for each node that may not have delivered events from before `until_ms`, or 0 for now."""
     now_ms, topology = survey.clock.unix_ms(), survey.meta.view.topology()
     seconds_min = max(RECORD_SECONDS, (now_ms - (until_ms or now_ms)) / 1000)
-    return [
-        f"events are still waiting in the spool of {row.name}"
-        for node, facts in (await survey.fleet.reports()).nodes.items()
-        if facts.audit_behind_seconds > seconds_min and (row := topology.node(node))
-    ]
+    reports, gaps = (await survey.fleet.reports()).nodes, list[str]()
+    for row in topology.nodes:
+        silent_ms = now_ms if row.liveness is Liveness.UP else stamp_ms(row.liveness_since)
+        if (facts := reports.get(row.node)) is None:
+            if (until_ms or now_ms) > silent_ms - SILENT_MARGIN_MS:
+                gaps.append(f"{row.name} does not answer, and events may be waiting in its spool")
+        elif facts.audit_behind_seconds > seconds_min:
+            gaps.append(f"events are still waiting in the spool of {row.name}")
+    return gaps

@@ -5,7 +5,7 @@ next record to send.
 
 Invariants:
 * a cursor passes a record only once the sink has it, so a sink gets each record at least once, and in order;
-* a receiver that may have crashed gets its last records once more, since it may not have stored them;
+* a receiver that may have crashed gets its last records again, since it may not have stored them;
 * no sink waits for another sink, and the audit log waits for no sink;
 * every skip or rewind of a cursor is itself recorded in the audit log.
 """
@@ -57,6 +57,10 @@ BACK_OFF_SECONDS_MAX = 60.0
 PAUSED_MS = 60_000
 UNSTORED_SECONDS = 30.0
 """How long a receiver is assumed to keep an accepted record only in memory, at least."""
+RESENDS_MAX = 3
+"""How often a sink is rewound to the same record. A sink that often fails must still make progress."""
+_NOT_KNOWN = 0
+"""Stands for the first record that the previous leader sent in its last UNSTORED_SECONDS."""
 
 Send = Callable[[Sink, str, Sequence[Record]], Awaitable[Receipt]]
 
@@ -76,8 +80,14 @@ class _Route(Destination):
     saved: float = -math.inf
     recent: deque[tuple[float, Cursor]] = field(default_factory=lambda: deque(maxlen=2))
     """Where the sink's last two periods of UNSTORED_SECONDS began, and when."""
+    rewinds: deque[int] = field(default_factory=lambda: deque(maxlen=RESENDS_MAX))
+    """The records to which the sink was last rewound."""
     resent_until: int = 0
-    """The records before this one have been sent a second time. A sink that often fails must still make progress."""
+    """The records before this one have been resent RESENDS_MAX times, and are not resent again."""
+
+    def __post_init__(self) -> None:
+        if self.cursor.taken_ms and not self.cursor.failure:
+            self.recent.append((-math.inf, replace(self.cursor, next=_NOT_KNOWN, previous=b"")))
 
 
 class SiemExporter:
@@ -156,7 +166,7 @@ class SiemExporter:
             route.batch = min(BATCH_RECORDS, 2 * route.batch)
             return True
         if receipt.may_have_crashed and route.recent:
-            self._rewind(route)
+            await self._rewind(route)
             self._record_failure(route, receipt.failure)
             return True
         first_unsent = wanted[receipt.taken]
@@ -179,10 +189,16 @@ class SiemExporter:
             return
         route.recent.append((now, route.cursor.without_failure()))
 
-    def _rewind(self, route: _Route) -> None:
+    async def _rewind(self, route: _Route) -> None:
         (_, cursor), failed = route.recent[0], route.cursor
+        if cursor.next == _NOT_KNOWN:
+            first = await self._outbox.find_first_since(cursor.taken_ms - int(UNSTORED_SECONDS * 1000))
+            cursor = replace(cursor, next=min(first, failed.next))
         route.cursor = replace(cursor, failure=failed.failure, failing_since_ms=failed.failing_since_ms)
-        route.resent_until, route.read = failed.next, ()
+        route.rewinds.append(cursor.next)
+        if route.rewinds.count(cursor.next) == RESENDS_MAX:
+            route.resent_until = failed.next
+        route.read = ()
         route.recent.clear()
 
     async def _read_next_batch(self, route: _Route) -> Sequence[Record]:
@@ -255,7 +271,7 @@ class Outbox:
         previous = records[0].previous if records else head.hash
         if cursor.next <= head.last + 1 and cursor.previous in {b"", previous}:
             return cursor, records
-        first = await self._find_first_since(head, cursor.taken_ms - REWIND_MS)
+        first = await self.find_first_since(cursor.taken_ms - REWIND_MS, head)
         why = f"the audit log has lost record {cursor.next - 1}, which the sink received; resending from record {first}"
         cursor = await self._move_cursor(sink, cursor, first, REWOUND_ACTION, why)
         return cursor, await self._read_records(head, first, limit)
@@ -265,8 +281,9 @@ class Outbox:
             return await self._sealed.sealed(first, head.first - 1)
         return await self._reader.read(first, limit) if first <= head.last else ()
 
-    async def _find_first_since(self, head: Head, since_ms: int) -> int:
+    async def find_first_since(self, since_ms: int, head: Head | None = None) -> int:
         """Finds the first record logged at or after `since_ms`. Timestamps never decrease, so it bisects."""
+        head = head or await self._reader.head()
         low, high = await self._sealed.first() if since_ms > 0 else head.first, head.last + 1
         while low < high:
             middle = (low + high) // 2

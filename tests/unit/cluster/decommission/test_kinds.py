@@ -291,11 +291,12 @@ def test_removal_warns_of_supervisors_that_cannot_learn_of_it() -> None:
 @pytest.fixture
 def spool(monkeypatch: pytest.MonkeyPatch) -> SimpleNamespace:
     """The spool of n5, whose oldest event is a minute old at the monotonic time 0, and the audit log."""
-    spool = SimpleNamespace(is_empty=False, trail=MemoryAuditLog())
+    spool = SimpleNamespace(is_empty=False, silent=None, trail=MemoryAuditLog())
 
     async def report(survey: WorldSurvey) -> SimpleNamespace:
         seconds = 0.0 if spool.is_empty else 60 + survey.clock.monotonic()
-        return SimpleNamespace(nodes={NodeId(5): NodeFacts(audit_behind_seconds=seconds)})
+        nodes = {row.node: NodeFacts() for row in survey.meta.view.topology().nodes if row.node != spool.silent}
+        return SimpleNamespace(nodes=nodes | {NodeId(5): NodeFacts(audit_behind_seconds=seconds)})
 
     monkeypatch.setattr(WorldSurvey, "reports", report, raising=False)
     monkeypatch.setattr(WorldSurvey, "before_removal", property(lambda own: partial(wait_for_spool, own, spool.trail)))
@@ -326,6 +327,20 @@ def test_possible_loss_is_recorded_when_the_node_is_down_or_removed_by_force(spo
 
     on_cluster(body)
     assert [(record.act.action, record.act.target) for record in spool.trail.records] == [(CRASH_ACTION, "n5")]
+
+
+@pytest.mark.parametrize("is_down", [True, False])
+def test_silent_node_is_a_gap_unless_the_period_ended_well_before(spool: SimpleNamespace, is_down: bool) -> None:
+    async def body(cluster, world) -> None:
+        survey, spool.is_empty, spool.silent = WorldSurvey(cluster.nodes[NodeId(1)], world), True, NodeId(4)
+        silent_ms = survey.clock.unix_ms()
+        if is_down:
+            cluster.judge(NodeId(4), Liveness.DOWN)
+            await asyncio.sleep(1_000)
+        for until_ms, gaps in ((0, [True]), (silent_ms - 10_000, [True]), (silent_ms - 600_000, [])):
+            assert ["n4" in gap for gap in await describe_spooled_events(survey, until_ms)] == gaps
+
+    on_cluster(body)
 
 
 def test_only_a_period_with_spooled_events_has_a_gap(spool: SimpleNamespace) -> None:

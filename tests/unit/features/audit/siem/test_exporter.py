@@ -234,7 +234,7 @@ async def test_workers_are_loaded_once_there_is_a_sink_or_an_anchor(rig: Rig) ->
     assert not unused()
 
 
-async def test_receiver_that_crashes_gets_its_last_records_again_but_only_once(rig: Rig) -> None:
+async def test_receiver_that_crashes_gets_its_last_records_again_but_only_three_times(rig: Rig) -> None:
     with Splunk() as splunk:
         await rig.add(splunk)
         for _ in range(3):
@@ -245,8 +245,23 @@ async def test_receiver_that_crashes_gets_its_last_records_again_but_only_once(r
         splunk.fail(Fault.GARBAGE)
         assert (await rig.turn()).next == 2
         assert await rig.turn() == Cursor(next=5)
+        for resumed in (2, 2, 7):
+            rig.note(1)
+            splunk.fail(Fault.GARBAGE)
+            assert (await rig.turn()).next == resumed
+            await rig.turn()
+    assert numbers(splunk) == [1, 2, *range(2, 5), *range(2, 6), *range(2, 7), 7]
+
+
+async def test_receiver_that_crashes_after_a_change_of_leader_gets_its_last_records_again(rig: Rig) -> None:
+    with Splunk() as splunk:
+        await rig.add(splunk)
+        rig.note(2)
+        await rig.turn()
+        rig.change_leader()
+        splunk.taken.clear()
         rig.note(1)
         splunk.fail(Fault.GARBAGE)
-        assert (await rig.turn()).next == 5
         await rig.turn()
-    assert numbers(splunk) == [1, 2, 2, 3, 4, 5]
+        assert await rig.turn() == Cursor(next=4)
+    assert numbers(splunk) == [1, 2, 3]
