@@ -255,13 +255,8 @@ class Receiver:
         """
         if not change.register.deleted or here is None or here.deleted:
             return
-        classes, slot = retention_classes(self._meta.view, row), change.slot
-        if classes.has_retention_or_hold and not is_hidden_version(slot.name):
-            query = HeadObject(bucket=row.name, key=slot.key, version=slot.name)
-            if (version := (await self._meta.read(query, deadline=deadline)).object) is not None:
-                lock = with_class_lock(classes, replace(version, lock=UNLOCKED)).lock
-                if lock.forbids_deletion(self._context.clock.unix_ms()):
-                    raise reword_error(make_locked_error())
+        if await is_locked_by_class(self._meta, row, change.slot, self._context.clock.unix_ms(), deadline=deadline):
+            raise reword_error(make_locked_error())
 
     async def _merge(
         self, sender: Region, row: BucketRow, command: MergeRemote, piece: Piece | None, deadline: float
@@ -345,6 +340,19 @@ class Receiver:
         if receipt.existed:
             discard()
         return receipt
+
+
+async def is_locked_by_class(
+    meta: MetaClient, row: BucketRow, slot: Slot, now_unix_ms: int, *, deadline: float
+) -> bool:
+    """Returns whether the retention or legal hold of a data class forbids deleting the version."""
+    classes = retention_classes(meta.view, row)
+    if not classes.has_retention_or_hold or is_hidden_version(slot.name):
+        return False
+    version = (await meta.read(HeadObject(bucket=row.name, key=slot.key, version=slot.name), deadline=deadline)).object
+    if version is None:
+        return False
+    return with_class_lock(classes, replace(version, lock=UNLOCKED)).lock.forbids_deletion(now_unix_ms)
 
 
 async def find_entries(

@@ -31,13 +31,13 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.commands import Copy, MergeRemote
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting
-from dwd.meta.core.shard.replication.rows import HERE, SharedEntry
+from dwd.meta.core.shard.replication.rows import HERE, SharedEntry, Slot
 from dwd.meta.core.shard.strong.commands import GetPactMarks
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.comparison import BucketDiff, Comparison
 from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
-from dwd.regions.replication.receiver import MERGES_AT_ONCE, find_entries
+from dwd.regions.replication.receiver import MERGES_AT_ONCE, find_entries, is_locked_by_class
 from dwd.regions.replication.rollback.watermarks import Watermark
 from dwd.regions.replication.tree import Trees
 from dwd.runtime.concurrency import for_each_concurrent
@@ -171,6 +171,7 @@ class Purge:
         ]
 
     async def _withdraw(self, copies: Iterable[Copy]) -> None:
+        copies = [copy for copy in copies if not await self._is_locked_by_class(copy.slot)]
         for group, command in build_drop_commands(self.meta.view, self.row.name, copies).items():
             await self.meta.shard(group, command, deadline=self._new_deadline())
 
@@ -262,6 +263,8 @@ class Purge:
         await for_each_concurrent(unchanged, self._write_tombstone, at_once=min(len(unchanged), MERGES_AT_ONCE))
 
     async def _write_tombstone(self, entry: SharedEntry) -> None:
+        if await self._is_locked_by_class(entry.slot):
+            return
         old, row = entry.register, self.row
         dot = next_dot(old.newest, stamp_from_unix_ms(self.clock.unix_ms()), self.own.number)
         tombstone = overwrite(old, dot, deleted=True)
@@ -283,6 +286,10 @@ class Purge:
         with suppress(PermissionDenied):  # a compliance lock protects it, so the peer has lost it and gets it again
             await self.meta.keyed(command, deadline=self._new_deadline())
             _PURGED.add()
+
+    async def _is_locked_by_class(self, slot: Slot) -> bool:
+        """The shard spares only a version that has a lock of its own."""
+        return await is_locked_by_class(self.meta, self.row, slot, self.clock.unix_ms(), deadline=self._new_deadline())
 
     def _new_deadline(self) -> float:
         return self.clock.monotonic() + LOCAL_SECONDS

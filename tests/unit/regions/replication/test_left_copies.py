@@ -293,3 +293,23 @@ async def test_purge_of_outdated_disks_spares_a_compliance_lock(world):
         meta=us.meta, links=links, clock=CLOCK, own=us.region, peer=eu.region, heard=Watermark(), **bucket
     ).run()
     assert us.rows(SIZES) == [(1,)]
+
+
+async def test_purge_of_outdated_disks_spares_the_hold_of_a_data_class(world):
+    eu, us = world.sites
+    held = classes.Classification(
+        labels=(classes.Label(data_class=classes.DataClass.INTERNAL, prefix="held"),),
+        holds=(classes.Hold(name="case", data_class=classes.DataClass.INTERNAL),),
+    )
+    document = classes.encode_classification(held)
+    await store_document(eu.parts.objects, BUCKET, classes.CLASSIFICATION, document, deadline=soon())
+    await eu.put("held", b"1")
+    await eu.put("free", b"22")
+    await world.converge()
+    links, view = AsyncMock(), us.meta.view
+    links.ask.side_effect = Conflict(BUCKET_GONE, "the bucket was deleted")
+    bucket = {"row": view.bucket(BUCKET), "identity": view.shared_bucket_id(BUCKET)}
+    await Purge(
+        meta=us.meta, links=links, clock=CLOCK, own=us.region, peer=eu.region, heard=Watermark(), **bucket
+    ).run()
+    assert us.rows(SIZES) == [(1,)]
