@@ -27,8 +27,6 @@ NOTICE_KIND = "restore.notice"
 class Lack(StrEnum):
     """Why the target of a restore lacks objects in the region that restores."""
 
-    BUCKETS = "buckets"
-    """The restore runs, and has yet to create the saved buckets."""
     OBJECTS = "objects"
     """The restore runs."""
     STOPPED = "stopped"
@@ -46,10 +44,15 @@ class RestorePlace:
     lack: Lack
     reached: tuple[RegionId, ...] = ()
     """The other regions that have all that the restore has written. It is empty while the restore runs."""
+    has_buckets: bool = True
+    """Whether the restore has created the saved buckets."""
+    first: tuple[str, str] = ("", "")
+    last: tuple[str, str] | None = None
+    """Two pairs of a bucket and a key prefix that enclose all that the restoring region lacks, if that is known."""
 
     @property
     def is_running(self) -> bool:
-        return self.lack in {Lack.BUCKETS, Lack.OBJECTS}
+        return self.lack is Lack.OBJECTS
 
     @property
     def is_unfinished(self) -> bool:
@@ -76,6 +79,10 @@ class RestoreNotice:
     is_awaited: bool
     """Whether restored objects may still be on their way to this region."""
 
+    @property
+    def is_unfinished(self) -> bool:
+        return self.is_awaited or self.place.is_unfinished
+
 
 @frozen
 class RestoreTargets:
@@ -91,9 +98,7 @@ class RestoreTargets:
         return bool(self.affected) and (bucket in self.affected or ALL_BUCKETS in self.affected)
 
     def is_unfinished(self, bucket: str) -> bool:
-        """Returns whether a restore in any region may still bring old versions into the bucket."""
-        remote = (each.place for each in self.notices if each.is_awaited or each.place.is_unfinished)
-        return bucket in self.unfinished or ALL_BUCKETS in self.unfinished or any(p.overlaps(bucket) for p in remote)
+        return bucket in self.unfinished or ALL_BUCKETS in self.unfinished
 
 
 def read_restore_targets(reader: Reader, federation: Federation | None) -> RestoreTargets:

@@ -17,6 +17,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.versions import CURRENT, LATEST
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.restore_targets import RestoreNotice
 from dwd.meta.view import ControlView
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess
@@ -68,7 +69,21 @@ def is_seeding(view: ControlView, bucket: str) -> bool:
 
 def is_being_filled(view: ControlView, bucket: str) -> bool:
     """Returns whether old versions may still arrive in the bucket. Background work must not act on their absence."""
-    return view.restore_targets().is_unfinished(bucket) or is_seeding(view, bucket)
+    return is_being_restored(view, bucket) or is_seeding(view, bucket)
+
+
+def is_being_restored(view: ControlView, bucket: str) -> bool:
+    """Returns whether a restore in any region may still bring old versions into the bucket."""
+    return view.restore_targets().is_unfinished(bucket) or any(n.is_unfinished for n in list_notices(view, bucket))
+
+
+def list_notices(view: ControlView, bucket: str) -> list[RestoreNotice]:
+    """Returns the restores of other regions that concern the bucket, which those regions store. "" stands for all."""
+    return [
+        notice
+        for notice in view.restore_targets().notices
+        if notice.place.overlaps(bucket) and view.replication(bucket or notice.place.bucket).is_stored_in(notice.region)
+    ]
 
 
 async def read_whole_page(

@@ -26,7 +26,7 @@ from dwd.objects.completeness import require_known, require_known_to_reader
 from dwd.objects.context import Context
 from dwd.objects.old_disks import require_caught_up
 from dwd.objects.read_through import answer_from_remote, find_remote, open_seeding, read_through
-from dwd.objects.regions_port import Majority, OtherRegions, require_port
+from dwd.objects.regions_port import Majority, OtherRegions, RemoteSource, require_port
 from dwd.objects.restores_port import find_restores
 from dwd.objects.values import Caller
 
@@ -44,9 +44,9 @@ async def read_at_consistency_level(
     """
     meta = context.meta
     if restores := find_restores(meta.view, context.restores, at.row.name):
-        if remote := await restores.find(at.row, key, version, deadline=deadline):
+        remote = await restores.find(at.row, key, version, deadline=deadline)
+        if remote := remote or await _find_if_missing(context, at, key, version, deadline):
             return await answer_from_remote(remote, at.row, key, version, query)
-        await require_known_to_reader(context, at, key, version, deadline=deadline)
     federation = meta.view.federation()
     if federation is None:
         return await meta.read(query, deadline=deadline)
@@ -67,6 +67,27 @@ async def read_at_consistency_level(
     answer = await meta.read(query, deadline=deadline)
     await majority.spread(version, written=False)  # after the read, so that no later one returns something older
     return answer
+
+
+async def _find_if_missing(
+    context: Context, at: BucketAccess, key: str, version: int, deadline: float
+) -> RemoteSource | None:
+    """Works like `require_known_to_reader`, but returns a missing object if read-through can serve it."""
+    try:
+        await require_known_to_reader(context, at, key, version, deadline=deadline)
+    except Unavailable:
+        row, federation = at.row, context.meta.view.federation()
+        if federation is None or context.meta.view.get_strong_config(row.name):
+            raise
+        await context.regions.await_first_check(context.clock, deadline=deadline)
+        settings, level = _resolve_level(context, federation, at.caller, row)
+        if level not in _REGIONAL:
+            raise
+        remote = await find_remote(context, federation, settings, row, key, version, writing=False, deadline=deadline)
+        if remote is None or (await remote.describe())[0].marker:  # a marker may stand in for what is missing
+            raise
+        return remote
+    return None
 
 
 async def begin_write(

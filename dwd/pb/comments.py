@@ -2028,6 +2028,7 @@ COMMENTS = {
     'dwd.admin.v1.StorageClass.stored_as': 'The storage scheme that the class uses in a bucket with default settings.',
     'dwd.admin.v1.StorageClass.survives': 'The number of device failures that the class tolerates.',
     'dwd.admin.v1.StoredBackup.bucket': 'The bucket that was backed up. Empty means the whole cluster.',
+    'dwd.admin.v1.StoredBackup.gap': 'Why the backup may lack objects. Empty if the cluster had all of them.',
     'dwd.admin.v1.StoredBackup.job': 'The backup job. Like `added_bytes` and `took_ms`, it is known only to the cluster that created the backup.',
     'dwd.admin.v1.StoredBackup.legal_hold': 'The reason for the legal hold, if there is one.',
     'dwd.admin.v1.StoredBlocks': "How a shard's blocks are stored, according to its counters.",

@@ -11,7 +11,7 @@ from typing import ClassVar
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
-from dwd.base.regions import Region
+from dwd.base.regions import Region, RegionState
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.replication.entries import make_not_replicated_error
@@ -150,7 +150,9 @@ class ReadThroughServer:
         return self._context.clock.monotonic() + LOCAL_SECONDS
 
 
-def require_shared_bucket(view: ControlView, asking: Region, name: str, identity: int) -> BucketRow:
+def require_shared_bucket(
+    view: ControlView, asking: Region, name: str, identity: int, *, allows_pause: bool = False
+) -> BucketRow:
     """Returns the bucket if both regions store it, or if the caller gets its initial copy from this region.
 
     Raises DwError otherwise, for example if the caller is a witness.
@@ -158,7 +160,7 @@ def require_shared_bucket(view: ControlView, asking: Region, name: str, identity
     row, federation = view.bucket(name), view.federation()
     if row is None or federation is None or not identity or view.shared_bucket_id(name) != identity:
         raise make_not_replicated_error(name)
-    require_replicating(federation.own, asking)
+    require_replicating(*(r for r in (federation.own, asking) if not (allows_pause and r.state is RegionState.PAUSED)))
     require_holders(view, name, asking)
     settings = view.replication(name)
     if not (federation.own.name in settings.sources and settings.compute_seeding_id(asking, identity)):

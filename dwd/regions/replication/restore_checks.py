@@ -12,11 +12,12 @@ from typing import Protocol
 
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import job_name
+from dwd.base.ids import ClusterId, JobId, job_name
 from dwd.base.regions import Region, RegionState
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.restore_targets import Lack, RestoreNotice
+from dwd.meta.restore_targets import RestoreNotice
+from dwd.objects.completeness import list_notices
 from dwd.objects.context import Context
 from dwd.objects.restores_port import (
     NOT_HERE_YET,
@@ -72,18 +73,15 @@ class RestoreChecks:
         self._context, self._meta, self._links = context, context.meta, links
         self._has_same_accounts = has_same_accounts
         self._has_all_buckets = False
+        self._compared: set[tuple[ClusterId, JobId]] = set()
+        """The restores of other regions whose buckets have all arrived."""
         links.serve(AskRestored, self._report_missing)
 
     async def require_complete(
         self, row: BucketRow, spans: Sequence[KeySpan], version: int, *, deadline: float
     ) -> None:
-        view = self._meta.view
-        for notice in view.restore_targets().notices:
-            place = notice.place
-            if not place.overlaps(row.name) or not view.replication(row.name).is_stored_in(notice.region):
-                continue
-            end = end_of_prefix(place.prefix)
-            if not (inside := [span for span in spans if span.start < end and place.prefix < span.end]):
+        for notice in list_notices(self._meta.view, row.name):
+            if not (inside := [span for span in spans if _may_lack(notice, row.name, span)]):
                 continue
             key = find_single_key(inside, version)
             if key is None and notice.is_awaited:
@@ -93,7 +91,7 @@ class RestoreChecks:
 
     async def require_buckets(self, name: str, *, deadline: float) -> None:
         for notice in self._meta.view.restore_targets().notices:
-            if notice.place.lack is Lack.BUCKETS and notice.place.overlaps(name):
+            if notice.place.overlaps(name) and not await self._has_restored_buckets(notice, deadline):
                 raise _make_awaited_error(notice, f"bucket {name}" if name else "a bucket")
         federation = self._meta.view.federation()
         if federation is None or not federation.own.seeding or federation.own.witness or self._has_all_buckets:
@@ -101,14 +99,33 @@ class RestoreChecks:
         sources = [peer for peer in federation.peers() if not peer.seeding and peer.state is not RegionState.FENCED]
         for source in sources:
             with suppress(Unavailable):
-                if await self._has_same_accounts(source, deadline=self._limit(deadline)):
-                    unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
-                    await self._meta.refresh_view(deadline=deadline)
-                    self._has_all_buckets = all(self._meta.view.bucket(bucket.name) for bucket in unsettled)
+                if await self._has_buckets_of(source, deadline):
+                    self._has_all_buckets = True
                     break
         if sources and not self._has_all_buckets:
             message = f"region {federation.own.name} has just joined, and does not know all buckets yet"
             raise Unavailable("geo.not_here_yet", message, hint="try again, or send the request to another region")
+
+    async def _has_restored_buckets(self, notice: RestoreNotice, deadline: float) -> bool:
+        """The notice can overtake the buckets, so the regions compare their accounts until those have matched once."""
+        place, cluster = notice.place, notice.region.cluster
+        if place.bucket and self._meta.view.bucket(place.bucket):
+            return True
+        if not (place.has_buckets and notice.is_awaited) or (cluster, place.job) in self._compared:
+            return place.has_buckets
+        with suppress(Unavailable):
+            if await self._has_buckets_of(notice.region, deadline):
+                self._compared &= {(n.region.cluster, n.place.job) for n in self._meta.view.restore_targets().notices}
+                self._compared.add((cluster, place.job))
+                return True
+        return False
+
+    async def _has_buckets_of(self, region: Region, deadline: float) -> bool:
+        if not await self._has_same_accounts(region, deadline=self._limit(deadline)):
+            return False
+        unsettled = (await self._meta.read(SumAccounts(), deadline=deadline)).unsettled
+        await self._meta.refresh_view(deadline=deadline)
+        return all(self._meta.view.bucket(bucket.name) for bucket in unsettled)
 
     async def _ask(
         self, notice: RestoreNotice, row: BucketRow, spans: Sequence[KeySpan], version: int, deadline: float
@@ -134,7 +151,7 @@ class RestoreChecks:
 
     async def _report_missing(self, asking: Region, ask: AskRestored) -> RestoredAnswer:
         view, deadline = self._meta.view, self._context.clock.monotonic() + LOCAL_SECONDS
-        row = require_shared_bucket(view, asking, ask.bucket, ask.identity)
+        row = require_shared_bucket(view, asking, ask.bucket, ask.identity, allows_pause=True)
         spans = [KeySpan(start=start, end=end) for start, end in zip(ask.starts, ask.ends, strict=False)]
         try:
             if restores := find_restores(view, self._context.restores, row.name):
@@ -152,6 +169,16 @@ class RestoreChecks:
 
     def _limit(self, deadline: float) -> float:
         return min(deadline, self._context.clock.monotonic() + ASK_SECONDS)
+
+
+def _may_lack(notice: RestoreNotice, bucket: str, span: KeySpan) -> bool:
+    place = notice.place
+    if span.end <= place.prefix or end_of_prefix(place.prefix) <= span.start:
+        return False
+    if notice.is_awaited or place.last is None:
+        return True
+    last_bucket, last_prefix = place.last
+    return place.first < (bucket, span.end) and (bucket, span.start) < (last_bucket, end_of_prefix(last_prefix))
 
 
 def _make_awaited_error(notice: RestoreNotice, subject: str) -> Unavailable:

@@ -18,6 +18,7 @@ from dwd.base.regions import Region
 from dwd.base.replication import SEEDED
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.entries import make_not_replicated_error
+from dwd.objects.completeness import is_being_restored
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication import shard_config
@@ -139,7 +140,7 @@ class SeedWatch:
         pending = await read_backlogs(meta, bucket=row.name, without_parked=True, deadline=deadline)
         mark = ask.mark or head
         sent = not any(backlog.region == asking.number and backlog.oldest <= mark for backlog in pending)
-        if view.restore_targets().is_unfinished(row.name):  # this region has yet to get the objects itself
+        if is_being_restored(view, row.name):  # this region has yet to get the objects itself
             return SeededAnswer(mark=0, sent=False, whole=False)
         return SeededAnswer(
             mark=mark if seeded else 0, sent=sent, whole=seeded and settings.is_full_replica(federation.own)

@@ -7,11 +7,14 @@ import shutil
 from collections.abc import Awaitable
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.base.errors import Conflict, Unavailable
+from dwd.features.backup.restore import job
 from dwd.meta.core.shard.restore.commands import PlaceVersions
+from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.objects.values import ListRequest, VersionRequest
 from tests.support.fakes.meta_nodes import soon
@@ -66,3 +69,11 @@ async def lose(site: Site, fresh: Site, vault: Path, *keys: str, pattern: str = 
     for file in set(vault.glob(pattern)) - before:  # noqa: ASYNC240
         file.unlink()
     assert (await fresh.node.ended(await fresh.start())).error_code == "restore.incomplete"
+
+
+async def fail_restore_at(site: Site, function: str, **arguments: str) -> None:
+    """Fails a restore where its job calls this function."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(job.RestoreKind, "plan", AsyncMock(return_value=JobPlan(steps=(job.BEGIN, job.SETTINGS))))
+        patch.setattr(job, function, AsyncMock(side_effect=Conflict("test.ended", "the job ends here")))
+        assert (await site.node.ended(await site.start(**arguments))).error_code == "test.ended"

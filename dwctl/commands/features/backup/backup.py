@@ -70,6 +70,9 @@ def list_(
         for b in reply.backups
     )
     sink.table(table("backups", columns, rows), as_document(reply))
+    for backup in reply.backups:
+        if backup.gap:
+            sink.note(f"backup {backup.backup} may lack objects, because {backup.gap}")
     for span in reply.windows:
         first, last = format_instant(span.from_unix_ms), format_instant(span.to_unix_ms)
         sink.note(f"{span.policy}: any time from {first} to {last} can be restored")
@@ -88,6 +91,7 @@ def show(client: Client, sink: Output, name: RepoArgument, backup: BackupArgumen
         "backup": f"{info.backup} of policy {info.policy}, as of {format_instant(info.cut_unix_ms)}",
         "scope": f"{info.bucket}/{info.prefix}" if info.bucket else "the whole cluster",
         "contains": f"{counted(info.versions, 'version')}, {format_bytes(info.object_bytes)}",
+        "incomplete": info.gap,
         "run": info.job
         and f"{info.job} wrote {format_bytes(info.added_bytes)} in {format_duration(info.took_ms / 1000)}",
         "Merkle root": info.merkle_root,

@@ -92,6 +92,7 @@ class Opened:
                 "cut_unix_ms": stamp_ms(b.cut),
                 "versions": b.versions,
                 "object_bytes": b.object_bytes,
+                "gap": b.gap,
             }
             for b in chain.manifests
         ]
@@ -107,6 +108,9 @@ class Opened:
         document = {"fingerprint": repository.fingerprint, "backups": backups, "windows": spans, "damage": damage}
         self._sink.note(f"repository {repository.fingerprint} of cluster {repository.config.owner}")
         self._sink.table(table("backups", ("backup", "policy", "as of", "versions", "size"), rows), document)
+        for manifest in chain.manifests:
+            if manifest.gap:
+                self._sink.note(manifest.describe_gap())
         for span in windows:
             self._sink.note(
                 f"{span.policy}: any time from {format_stamp_time(span.first)} "

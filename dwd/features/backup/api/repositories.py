@@ -255,6 +255,7 @@ def _describe_backup(manifest: Manifest, run: Run | None, held: str) -> pb.Store
         content_root=manifest.content_root,
         legal_hold=held,
         locked_until_unix_ms=manifest.locked_until_unix_ms,
+        gap=manifest.gap,
     )
     if run is not None and run.job:
         info.job, info.added_bytes = job_name(run.job), run.added_bytes

@@ -15,7 +15,7 @@ from dwd.features.backup.catalogue.entries import Shortfall
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.meta.restore_targets import Lack, RestorePlace
-from dwd.objects.completeness import is_seeding
+from dwd.objects.completeness import is_seeding, list_notices
 from dwd.objects.regions_port import require_port
 
 SETTLE_SECONDS = 60.0
@@ -68,6 +68,8 @@ async def _find_shortfall(dr: DrContext, scope: Scope, list_places: ListPlaces) 
     view, gap, note = dr.meta.view, "", ""
     places = [(job_name(place.job), place, False) for place in list_places()]
     notices = view.restore_targets().notices
+    with suppress(VersionRefused):  # all of them count if a later release has written the settings
+        notices = tuple(list_notices(view, scope.bucket))
     places += [(f"{job_name(n.place.job)} in region {n.region.name}", n.place, n.is_awaited) for n in notices]
     for name, place, is_awaited in places:
         if place.overlaps(scope.bucket, scope.prefix):

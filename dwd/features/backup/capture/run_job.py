@@ -54,7 +54,7 @@ from dwd.features.backup.capture.spread import Peers
 from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.capture.tree_builder import NEVER, Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.entries import Policy, Run, Shortfall, read_manifest_digests, runs
+from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
@@ -242,11 +242,9 @@ class RunKind(JobKind):
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
             )
-        shortfall = run.shortfall or Shortfall()
-        if shortfall.gap:
-            message = f"backup {manifest.id} may lack objects, because {shortfall.gap}"
+        if message := manifest.describe_gap():
             raise Corrupt("backup.incomplete", message, hint="run the backup again once that is over")
-        caveat = shortfall.note and f" {shortfall.note}"
+        caveat = f" {run.shortfall.note}" if run.shortfall and run.shortfall.note else ""
         if manifest.unsaved:
             loss = record.value.loss
             names = f", such as {loss.names}" if loss else ""
@@ -328,6 +326,7 @@ class RunKind(JobKind):
             newest=max(await read_manifest_digests(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
             archived=archive_ends(await repo_lock.read_archive_stamps(dr, policy.repo), name),
+            gap=cursor.shortfall.gap if cursor.shortfall else "",
         )
         run = Run(
             backup=manifest.number,

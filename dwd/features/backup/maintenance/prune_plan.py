@@ -64,7 +64,8 @@ async def plan_prune(
         if not rule.keeps_all:
             rule = replace(rule, point_in_time_days=max(rule.point_in_time_days, repository.config.lock_days))
         own = [backup for backup in left if backup.policy == policy]
-        if own[-1].unsaved and (complete := [backup.number for backup in own if not backup.unsaved]):
+        complete = [backup.number for backup in own if not (backup.unsaved or backup.gap)]
+        if complete and complete[-1] != own[-1].number:
             pinned.setdefault(complete[-1], "last complete")
         cuts = {backup.number: stamp_ms(backup.cut) for backup in own}
         until = min(now, max(cuts.values()))  # a clock that is ahead must expire nothing

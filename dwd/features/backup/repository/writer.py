@@ -125,6 +125,7 @@ class Writer:
         newest: int = 0,
         automatic: bool = False,
         archived: tuple[ArchiveEnd, ...] = (),
+        gap: str = "",
     ) -> Manifest:
         """Completes a backup by writing the manifest for a saved tree. The call is idempotent.
 
@@ -158,6 +159,7 @@ class Writer:
             unsaved=totals.unsaved,
             automatic=automatic,
             archived=archived,
+            gap=gap,
         )
         await self._apply_object_lock([self.repository.config.path, tree, draft.control], cut)
         manifest = await append_manifest(self.repository, draft, newest, self._prepare_manifest)

@@ -32,6 +32,7 @@ from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import SoughtVersion
 from dwd.meta.restore_targets import Lack, RestorePlace
 from dwd.objects.restores_port import ALL_VERSIONS, NOT_HERE_YET, OBJECT_LOST, KeySpan, MissingObject, end_of_prefix
+from dwd.regions.replication.shard_config import try_get_replication
 
 GAPS_MAX = 64
 """The most restores that can be open at once. Their records have to fit in one page."""
@@ -63,7 +64,7 @@ class Gap:
     def lack(self) -> Lack:
         if self.stopped is not None:
             return Lack.STOPPED if self.loss is None else Lack.LOST
-        return Lack.OBJECTS if self.has_buckets else Lack.BUCKETS
+        return Lack.OBJECTS
 
     def concerns(self, row: BucketRow) -> bool:
         """Returns False for other buckets, including one that has taken the name of a restored and deleted one."""
@@ -145,12 +146,29 @@ def list_places(dr: DrContext) -> list[RestorePlace]:
     """Returns the targets that are incomplete as a whole. Selective restores and deleted buckets are left out."""
     places = []
     for gap in list_gaps(dr):
-        target = gap.spec.target
+        record = find_local_record(dr, gap.job)
+        target = record.saved_scope if record and not gap.spec.target.bucket else gap.spec.target
         row = dr.meta.view.bucket(target.bucket) if target.bucket else None
-        is_gone = target.bucket and (not gap.concerns(row) if row else gap.stopped is not None)
+        is_gone = target.bucket and (not gap.concerns(row) if row else gap.has_buckets and gap.stopped is not None)
         if gap.spec.fills_target and not is_gone:
-            places.append(RestorePlace(job=gap.job, bucket=target.bucket, prefix=target.prefix, lack=gap.lack))
+            place = RestorePlace(
+                job=gap.job, bucket=target.bucket, prefix=target.prefix, lack=gap.lack, has_buckets=gap.has_buckets
+            )
+            if gap.loss and not gap.has_unknown_names:
+                first, last = (_locate_bound(dr, gap.spec, name) for name in (gap.loss.first, gap.loss.last))
+                place = replace(place, first=first, last=last)
+            places.append(place)
     return places
+
+
+def _locate_bound(dr: DrContext, spec: RestoreSpec, saved: VersionName | None) -> tuple[str, str]:
+    """Returns a bucket and key prefix in the target. It names a key only if all regions may have that key."""
+    if saved is None:
+        return "", ""
+    bucket = spec.bucket_for(saved.bucket)
+    settings = try_get_replication(dr.meta.view, bucket)
+    is_everywhere = settings is not None and not (settings.regions or settings.rules)
+    return bucket, spec.key_for(saved.key) if is_everywhere and saved.key.startswith(spec.scope.prefix) else ""
 
 
 class GapSearch:

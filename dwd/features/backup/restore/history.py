@@ -148,7 +148,9 @@ class Restoration:
     arguments: Mapping[str, str] = field(default_factory=dict)
     """The job's arguments. They are saved only if something is missing, in order to list it."""
     lost_changes: str = ""
-    """Why the latest state could not be restored, if damage hides the changes after the recovery point."""
+    """Why any key may be missing: the backup has a gap, or damage hides the changes after the recovery point."""
+    saved_scope: Scope = field(default_factory=Scope)
+    """What the backup covers."""
     doubts: tuple[str, ...] = ()
     """What stood in for a damaged manifest or control state."""
 

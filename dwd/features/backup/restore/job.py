@@ -138,7 +138,8 @@ class RestoreKind:
         plan = await plan_restore(source, partial(describe_duration, source, self._peers))
         damage = (view.describe_later_damage(), *view.doubts, *(lost.error.message for lost in view.losses))
         losses = truncate_notes([f"THE REPOSITORY IS DAMAGED: {line}" for line in dict.fromkeys(damage) if line])
-        return replace(plan, estimates=(*plan.estimates, *losses, *await self._find_losses(spec)))
+        gap = filter(None, [view.manifest.describe_gap()])
+        return replace(plan, estimates=(*plan.estimates, *losses, *gap, *await self._find_losses(spec)))
 
     def _require_room(self, spec: RestoreSpec) -> None:
         """Raises Conflict if there are too many open restores to add one. None of them may be forgotten."""
@@ -273,7 +274,6 @@ class RestoreKind:
         dr, spec = self._dr, parse_spec(job.arguments)
         self._sources.forget_ended()
         await attempts.begin_attempt(dr, job.id, job.arguments, job.fence)
-        await announce_restores(dr)
         for attempt in await attempts.list_ended_attempts(dr, spec, before=job.id) if spec.fresh else ():
             await attempts.end_attempt(dr, attempt.job)
         await repo_lock.acquire_shared(dr, spec.repo, job)
@@ -292,8 +292,10 @@ class RestoreKind:
             earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
             sample=job.arguments.get("sample", ""),
             lost_changes=await outcome.describe_lost_changes(dr, spec, reader, view),
+            saved_scope=manifest.scope,
         )
         await history.save_restore_record(self._dr, job, record)
+        await announce_restores(dr)
 
     async def _restore_control_state(self, job: RunningJob, source: Source) -> None:
         """Restores the saved cluster-wide metadata, such as buckets, users and settings."""

@@ -50,7 +50,7 @@ def _plan_notice(
     """A place whose state changes may have got objects, so it has then reached no region."""
     reached = {(place.job, place.lack): place.reached for place in (*old, *delivered)}
     jobs = {place.job for place in current}
-    gone = [replace(place, lack=Lack.NOTHING) for place in old if place.job not in jobs]
+    gone = [replace(place, lack=Lack.NOTHING, has_buckets=True) for place in old if place.job not in jobs]
     places = [replace(place, reached=reached.get((place.job, place.lack), ())) for place in (*current, *gone)]
     awaiting = {peer.number for peer in federation.peers() if peer.state is not RegionState.FENCED}
     ended = [place for place in places[len(current) :] if not awaiting.issubset(place.reached)]

@@ -44,7 +44,9 @@ def has_loss(record: Restoration, proof: Proof) -> bool:
 
 
 async def describe_lost_changes(dr: DrContext, spec: RestoreSpec, reader: SalvageReader, view: SalvageView) -> str:
-    """Says why the latest state that the view's policy has saved is lost, or returns "" if no such state is needed."""
+    """Says why any key may be missing, if the backup has a gap, or if the latest state is needed and lost."""
+    if view.manifest.gap and spec.versions is not VersionChoice.NONE and not spec.damaged:
+        return view.manifest.describe_gap()
     if not spec.restores_latest or spec.versions is VersionChoice.NONE:
         return ""
     if view.later_damage:
@@ -166,6 +168,6 @@ def _summarize(record: Restoration, proof: Proof) -> Iterator[str]:
     if proof.damage.has_lost_names:
         yield "some key ranges may lack objects or have outdated ones"
     if record.lost_changes:
-        yield f"the changes after {format_stamp_time(record.recovered)} are lost"
+        yield record.lost_changes
     if record.doubts:
         yield NEEDS_REVIEW

@@ -1,7 +1,8 @@
 """Ends the stopped restores whose targets a later restore has filled.
 
 A cancelled restore gives way to any state, because an operator who has chosen the wrong one cancels it. A failed one
-gives way only to the same objects in a state that is no older, since an older backup may lack what it has missed.
+gives way only to the same objects, as the same cluster saved them in the same repository before the first attempt. That
+state must be no older than the one it chose. Any other backup may lack what it has missed.
 """
 
 from __future__ import annotations
@@ -38,14 +39,13 @@ async def end_superseded(sources: Sources, job: RunningJob) -> list[str]:
 
 async def _supersedes(sources: Sources, source: Source, gap: Gap) -> bool:
     dr, spec, target = sources.dr, source.spec, gap.spec.target
-    if not spec.target.covers(target.bucket, target.prefix):
+    if not spec.target.covers(target.bucket, target.prefix) or source.view.manifest.gap:
         return False
-    row, record = dr.meta.view.job(gap.job), find_local_record(dr, gap.job)
+    row = dr.meta.view.job(gap.job)
     if row is None or row.state is not JobState.CANCELLED:
-        is_older = record is not None and source.view.stamp < record.recovered
         lacks_versions = spec.versions is VersionChoice.LATEST and gap.spec.versions is VersionChoice.ALL
         has_same_origin = spec.origin_of(target.bucket, target.prefix) == (gap.spec.scope.bucket, gap.spec.scope.prefix)
-        if is_older or lacks_versions or not has_same_origin:
+        if lacks_versions or not has_same_origin or not await _has_same_history(sources, source, gap):
             return False
     if target.bucket:
         return await _has_saved(source, target.bucket, target.prefix)
@@ -54,6 +54,19 @@ async def _supersedes(sources: Sources, source: Source, gap: Gap) -> bool:
     other = await sources.get_current_source(gap.job, gap.arguments)
     prefix, saved = other.view.manifest.scope.prefix, (await other.read_whole_control()).buckets
     return all([await _has_saved(source, each.name, prefix) for each in saved if dr.meta.view.bucket(each.name)])
+
+
+async def _has_same_history(sources: Sources, source: Source, gap: Gap) -> bool:
+    """Returns whether the source continues the state that the failed restore chose. If it chose none, nothing does."""
+    tried = await attempts.list_ended_attempts(sources.dr, gap.spec)
+    records = [record for attempt in tried if (record := find_local_record(sources.dr, attempt.job))]
+    if not records or source.spec.repo != gap.spec.repo:
+        return False
+    chosen = max(records, key=lambda record: record.recovered)
+    if not chosen.recovered <= source.view.stamp < tried[0].created:
+        return False
+    manifest = await (await sources.reader(gap.spec.repo)).manifest(chosen.backup)
+    return manifest.cluster == source.view.manifest.cluster
 
 
 async def _has_saved(source: Source, bucket: str, prefix: str) -> bool:

@@ -451,6 +451,7 @@ class StoredBackup(_message.Message):
     JOB_FIELD_NUMBER: _builtins.int
     ADDED_BYTES_FIELD_NUMBER: _builtins.int
     TOOK_MS_FIELD_NUMBER: _builtins.int
+    GAP_FIELD_NUMBER: _builtins.int
     backup: _builtins.str
     policy: _builtins.str
     bucket: _builtins.str
@@ -468,6 +469,8 @@ class StoredBackup(_message.Message):
     """The backup job. Like `added_bytes` and `took_ms`, it is known only to the cluster that created the backup."""
     added_bytes: _builtins.int
     took_ms: _builtins.int
+    gap: _builtins.str
+    """Why the backup may lack objects. Empty if the cluster had all of them."""
     def __init__(
         self,
         *,
@@ -485,10 +488,11 @@ class StoredBackup(_message.Message):
         job: _builtins.str = ...,
         added_bytes: _builtins.int = ...,
         took_ms: _builtins.int = ...,
+        gap: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "backup", b"backup", "bucket", b"bucket", "content_root", b"content_root", "cut_unix_ms", b"cut_unix_ms", "job", b"job", "legal_hold", b"legal_hold", "locked_until_unix_ms", b"locked_until_unix_ms", "merkle_root", b"merkle_root", "object_bytes", b"object_bytes", "policy", b"policy", "prefix", b"prefix", "took_ms", b"took_ms", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_bytes", b"added_bytes", "backup", b"backup", "bucket", b"bucket", "content_root", b"content_root", "cut_unix_ms", b"cut_unix_ms", "gap", b"gap", "job", b"job", "legal_hold", b"legal_hold", "locked_until_unix_ms", b"locked_until_unix_ms", "merkle_root", b"merkle_root", "object_bytes", b"object_bytes", "policy", b"policy", "prefix", b"prefix", "took_ms", b"took_ms", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -166,6 +166,12 @@ class Manifest:
     automatic: bool = False
     """Whether continuous backup started this backup on its own. Retention rules do not count such backups."""
     archived: tuple[ArchiveEnd, ...] = ()
+    gap: str = ""
+    """Why the cluster itself may have lacked objects at the cut."""
+
+    def describe_gap(self) -> str:
+        """Says why the backup may lack objects, or returns "" if it is whole."""
+        return self.gap and f"backup {self.id} may lack objects, because {self.gap}"
 
     @property
     def id(self) -> str:

@@ -14,10 +14,12 @@ from dwd.api.s3.errors import s3_error
 from dwd.base import gates
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unavailable
 from dwd.base.versions import Versioning
+from dwd.features.backup.api.repositories import _describe_backup
 from dwd.features.backup.capture.tree_builder import TreeBuilder
 from dwd.features.backup.restore import attempts, job
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.instant import InstantRestores
+from dwd.features.backup.restore.outcome import describe_incomplete_restores
 from dwd.features.backup.restore.progress import Pending, pending_restores, status_lines
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta import restore_targets
@@ -37,7 +39,15 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.mirror_site import MirrorSite
 from tests.support.fakes.restore_site import OWNER
 from tests.support.fakes.two_sides import held
-from tests.support.features.restore_gaps import count_versions, listed, lose, outcome, save, stop_restore
+from tests.support.features.restore_gaps import (
+    count_versions,
+    fail_restore_at,
+    listed,
+    lose,
+    outcome,
+    save,
+    stop_restore,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -354,3 +364,57 @@ async def test_mirror_deletes_nothing_that_its_source_only_lacks(site, fresh, tm
     assert sorted(await held(mirror.target)) == ["a", "b", "c"]
     pages = OwnVersions(fresh.parts.objects, fresh.objects, "photos").pages(prefix="", after="", limit=10)
     assert await outcome(anext(pages)) == (OBJECT_LOST if is_lost else NOT_HERE_YET)
+
+
+@pytest.mark.parametrize("is_same_repo", [False, True])
+async def test_backup_of_a_half_restored_bucket_does_not_end_the_failed_restore(site, tmp_path, is_same_repo):
+    await save(site, "a", "b")
+    await site.delete("a")
+    await site.delete("b")
+    await stop_restore(site, after=1, backup="b1")
+    if not is_same_repo:
+        await site.add_repository(tmp_path / "next", "next")
+    assert (await site.node.run("backup.run", policy="all")).error_code == "backup.incomplete"
+    source = {"repo": "vault", "backup": "b2"} if is_same_repo else {"repo": "next"}
+    await site.node.run("backup.restore", **source)
+    await site.node.run("backup.restore", **source, versions="none")
+    assert await site.try_get("b") == NOT_HERE_YET
+
+
+async def test_newer_backup_in_another_repository_does_not_end_a_failed_restore(site, tmp_path):
+    await save(site, "a")
+    await site.delete("a")
+    await site.add_repository(tmp_path / "next", "next")
+    await save(site, "b")
+    await stop_restore(site)
+    assert (await site.node.run("backup.restore", repo="next")).state is JobState.DONE
+    assert await site.try_get("a") == NOT_HERE_YET
+
+
+@pytest.mark.parametrize("has_chosen", [False, True])
+async def test_older_backup_does_not_end_a_restore_whose_last_attempt_has_no_record(site, fresh, has_chosen):
+    await save(site, "a")
+    await save(site, "b")
+    if has_chosen:
+        await stop_restore(fresh)
+    await fail_restore_at(fresh, "requested_view")
+    await fresh.restore(backup="b1")
+    assert await fresh.try_get("b") == NOT_HERE_YET
+    await fresh.restore(backup="b2")
+    assert fresh.meta.view.restore_targets().includes("photos") is not has_chosen
+
+
+async def test_restore_of_an_incomplete_backup_fails_until_that_is_accepted(site, fresh):
+    await save(site, "a", "b")
+    await site.delete("b")
+    await stop_restore(site, backup="b1")
+    await site.node.run("backup.run", policy="all")
+    assert "backup b2 may lack objects, because restore j" in await fresh.plan()
+    row = await fresh.node.ended(await fresh.start())
+    assert (row.error_code, "b2 may lack objects" in row.error) == ("restore.incomplete", True)
+    assert any("b2 may lack objects" in line for line in describe_incomplete_restores(fresh.parts))
+    assert (await fresh.get("a"), await fresh.try_get("b")) == (b"saved", OBJECT_LOST)
+    await fresh.restore(versions="none")
+    assert await fresh.get("b") is None
+    manifest = await (await Sources(fresh.parts).reader("vault")).manifest("b2")
+    assert "had not finished" in _describe_backup(manifest, None, "").gap

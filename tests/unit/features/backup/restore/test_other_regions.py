@@ -13,11 +13,13 @@ import pytest
 from dwd.base.errors import NotFound, Unavailable
 from dwd.base.ids import JobId
 from dwd.base.regions import RegionState
+from dwd.features.backup.catalogue.entries import Policy, policies
+from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.restore import notices
 from dwd.meta.restore_targets import ALL_BUCKETS, Lack, RestorePlace
 from dwd.objects.completeness import is_being_filled
 from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
-from dwd.objects.values import Precondition
+from dwd.objects.values import ListRequest, Precondition
 from dwd.regions.accounts.messages import OfferAccounts
 from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication import send_queues
@@ -27,7 +29,8 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, federation
 from tests.support.fakes.restore_site import OWNER, Site, kinds_of
 from tests.support.fakes.waiting import until
-from tests.support.features.restore_gaps import listed, lose, outcome, save, stop_restore
+from tests.support.features.restore_gaps import fail_restore_at, listed, lose, outcome, save, stop_restore
+from tests.support.regions.replication import configure
 from tests.support.regions.strong import declare, make_strong
 
 pytestmark = pytest.mark.slow
@@ -160,3 +163,83 @@ async def test_backup_has_the_strong_writes_that_had_not_reached_its_region(regi
     row = await us.node.run("backup.run", policy="all")
     assert (row.error_code, "strong bucket bkt" in row.error) == ("backup.incomplete", True)
     regions.is_held = False
+
+
+@pytest.mark.parametrize("place", [{}, {"bucket": "photos"}])
+async def test_other_region_denies_no_bucket_that_a_stopped_restore_owes(site, regions, place):
+    await save(site, "a")
+    await fail_restore_at(regions.eu, "execute_commands", **place)
+    await await_notice(regions, [(Lack.STOPPED, False)])
+    buckets = regions.us.objects.list_bucket_page(OWNER, deadline=soon())
+    assert await outcome(buckets) == await regions.us.try_get("a") == NOT_HERE_YET
+    await regions.eu.restore(versions="none", **place)
+    await await_notice(regions, [])
+    await regions.world.converge()
+    assert await regions.us.get("a") is None
+
+
+async def test_other_region_denies_no_bucket_that_the_notice_has_overtaken(site, regions):
+    def lose_bucket(_source, _target, request):
+        if isinstance(request, OfferAccounts):
+            return replace(request, accounts=tuple(a for a in request.accounts if a.account.name != "photos"))
+        return request
+
+    await save(site, "a")
+    regions.world.wires.meddle = lose_bucket
+    async with regions.eu.halted_restore() as running:
+        await await_notice(regions, [(Lack.OBJECTS, True)])
+        await until(lambda: regions.us.meta.view.restore_targets().notices[0].place.has_buckets)
+        assert regions.us.meta.view.bucket("photos") is None
+        buckets = regions.us.objects.list_bucket_page(OWNER, deadline=soon())
+        assert await outcome(buckets) == await regions.us.try_get("a") == NOT_HERE_YET
+    await regions.eu.proof(running)
+
+
+async def test_restore_of_a_backup_of_one_bucket_leaves_the_others_alone(site, regions):
+    await policies(site.parts).put("all", Policy(repo="vault", scope=Scope(bucket="photos")))
+    await site.objects.create_bucket(OWNER, "unsaved", deadline=soon())
+    await save(site, "a")
+    async with regions.eu.halted_restore() as running:
+        await await_notice(regions, [(Lack.OBJECTS, True)])
+        await until(lambda: regions.us.meta.view.restore_targets().notices[0].place.bucket == "photos")
+        assert not (await regions.us.objects.list(OWNER, ListRequest(bucket=BUCKET), deadline=soon())).objects
+        assert await outcome(listed(regions.us)) == NOT_HERE_YET
+        assert regions.eu.meta.view.bucket("unsaved") is None
+    await regions.eu.proof(running)
+
+
+async def test_restore_leaves_alone_the_buckets_that_its_region_does_not_store(site, regions, tmp_path):
+    us = regions.us
+    await configure(regions.world.sites[0], regions=["us"])
+    await until(lambda: us.meta.view.replication(BUCKET).regions)
+    await save(site, "a")
+    await stop_restore(regions.eu)
+    await await_notice(regions, [(Lack.STOPPED, False)])
+    assert (is_being_filled(us.meta.view, "photos"), is_being_filled(us.meta.view, BUCKET)) == (True, False)
+    await us.add_repository(tmp_path / "second")
+    await policies(us.parts).put("all", Policy(repo="vault", scope=Scope(bucket=BUCKET)))
+    await us.back_up()
+
+
+async def test_read_through_serves_a_restored_object_that_has_not_arrived(site, regions):
+    await save(site, "a", "b")
+    await configure(regions.world.sites[0], read_through=True)
+    await regions.world.converge()
+    regions.is_held = True
+    await stop_restore(regions.eu, after=1, bucket="photos", to_bucket=BUCKET)
+    await await_notice(regions, [(Lack.STOPPED, True)])
+    answers = [await regions.us.try_get(key, bucket=BUCKET) for key in ("a", "b", "never")]
+    regions.is_held = False
+    assert answers == [b"saved", NOT_HERE_YET, None]
+
+
+async def test_loss_is_answered_while_paused_and_concerns_only_its_keys(site, regions, tmp_path):
+    us = regions.us
+    await save(site, "a", "z")
+    await lose(site, regions.eu, tmp_path / "vault", "k", "m")
+    await await_notice(regions, [(Lack.LOST, False)])
+    await declare(regions.world.sites[0], "eu", RegionState.PAUSED)
+    assert [await us.try_get(key) for key in ("k", "l", "m")] == [OBJECT_LOST, None, OBJECT_LOST]
+    regions.world.wires.cut("eu", "us", "ap")
+    assert [await us.try_get(key) for key in ("b", "k", "m", "n")] == [None, NOT_HERE_YET, NOT_HERE_YET, None]
+    assert (await listed(us, prefix="z"), await outcome(listed(us))) == (["z"], NOT_HERE_YET)
