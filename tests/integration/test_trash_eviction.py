@@ -10,6 +10,7 @@ import random  # noqa: TID251 - seeded
 import shlex
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -17,8 +18,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import ClientError
 
+from dwd.base.limits import disk_reserve_bytes
 from dwd.base.units import KIB, MIB
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import Cluster, until
@@ -27,9 +29,8 @@ pytestmark = [pytest.mark.campaign, pytest.mark.skipif(os.geteuid() != 0, reason
 
 FIRST, _, LAST = os.environ.get("TRASH_SEEDS", "0-1").partition("-")
 DEVICE_BYTES, METADATA_BYTES = 192 * MIB, 512 * MIB
-LOW_METADATA_BYTES = 100 * MIB
-"""Free space with which the metadata disk counts as low, and still accepts writes."""
 ACCIDENT_FILES, RENAMED_FILES, RESIDENT_FILES = 24, 6, 100
+NOTE_FILES, NOTE_BYTES = 160, 15 * KIB
 FILL_BYTES = 2 * MIB
 WRITE_SECONDS = 180.0
 
@@ -52,16 +53,21 @@ class Site:
     def ask(self, *arguments: str) -> Any:
         return self.cluster.dwctl(*arguments).exits(0, *([1, 3] if arguments == ("status",) else [])).json
 
-    def connect(self, *, read_seconds: float = 60.0, **keys: str) -> Any:
+    def connect(self) -> Any:
         settings = self.cluster.document["s3"]
-        return client_at(settings | keys, settings["endpoint"], read_seconds=read_seconds)
+        return client_at(settings, settings["endpoint"], read_seconds=60.0)
 
     def create_bucket(self, name: str, owner: str, *options: str) -> None:
         self.cluster.dwctl("user", "create", owner)
         self.ask("bucket", "create", name, "--owner", owner, *options)
 
-    def count_entries(self, bucket: str) -> int:
-        return len(self.cluster.dwctl("trash", "list", bucket).good().out.splitlines())
+    def count_entries(self) -> Counter[str]:
+        rows = self.ask("trash", "list")["buckets"]
+        return Counter({row["bucket"]: int(row["entries"]) for row in rows})
+
+    def measure_used(self) -> int:
+        """Returns the bytes on the devices that are not dead. Unlike the trash's size, they are no estimate."""
+        return sum(int(row["used_bytes"]) for row in self.ask("status")["devices"])
 
     def list_alerts(self, rule: str) -> list[Any]:
         return [alert for alert in self.ask("alert", "list")["alerts"] if alert["rule"] == rule]
@@ -108,7 +114,35 @@ def have_accident(site: Site, s3: Any) -> dict[str, bytes]:
         s3.delete_object(Bucket="quiet", Key="draft", VersionId=version)
     site.wait_for_rounds("trash.emptied")
     list(site.pool.map(lambda key: s3.delete_object(Bucket="quiet", Key=key), files))
+    if not is_versioned:
+        s3.delete_bucket(Bucket="quiet")
     return files
+
+
+def empty_bucket(s3: Any, bucket: str) -> None:
+    keys = [{"Key": row["Key"]} for row in s3.list_objects_v2(Bucket=bucket).get("Contents", ())]
+    if keys:
+        assert not s3.delete_objects(Bucket=bucket, Delete={"Objects": keys}).get("Errors")
+
+
+def squeeze_metadata(site: Site, s3: Any, path: Path) -> int:
+    """Deletes files that lie in rows, and keeps the metadata disk nearly full until some go. Returns how many stay."""
+    site.create_bucket("notes", "writer")
+    bodies = {str(number): site.rng.randbytes(NOTE_BYTES) for number in range(NOTE_FILES)}
+    list(site.pool.map(lambda note: put(s3, "notes", *note), bodies.items()))
+    empty_bucket(s3, "notes")
+    with (path / "neighbour").open("wb") as file:
+
+        def has_given_way() -> bool:
+            surplus = shutil.disk_usage(path).free - disk_reserve_bytes(METADATA_BYTES) - 200 * KIB
+            size = os.fstat(file.fileno()).st_size + surplus
+            file.truncate(size)
+            os.posix_fallocate(file.fileno(), 0, size)
+            return site.count_entries()["notes"] < NOTE_FILES
+
+        until("the metadata disk takes entries", has_given_way)
+    (path / "neighbour").unlink()
+    return site.count_entries()["notes"]
 
 
 def leave_useless_entries(site: Site, s3: Any) -> None:
@@ -145,20 +179,20 @@ def take_space(site: Site, path: Path, size: int) -> None:
     (path / "neighbour").unlink()
 
 
-def check_free_space(site: Site, s3: Any) -> None:
-    """Writes nine tenths of what `status` calls free, and then checks that there is no more than another fifth."""
-    site.wait_for_rounds("trash.space")
+def check_free_space(site: Site, s3: Any, churners: list[str]) -> None:
+    """Writes nine tenths of what `status` calls free. Without the trash, no more than another fifth may be free."""
     promised, body = site.ask("status")["usable_capacity"]["free_bytes"], site.rng.randbytes(FILL_BYTES)
     site.create_bucket("fill", "filler")
     count = int(0.9 * promised) // FILL_BYTES
     for number in range(count):
         put(s3, "fill", str(number), body)
-    impatient = site.connect(read_seconds=4)
-    with suppress(ClientError, BotoCoreError):
-        while impatient.put_object(Bucket="fill", Key=str(count), Body=body):
-            count += 1
-    print(f"{promised // MIB} MiB were promised, and at least {count * FILL_BYTES // MIB} MiB written")  # noqa: T201 - the figures of a run
-    assert (count - 1) * FILL_BYTES <= 1.1 * promised
+    entries = site.count_entries()
+    for bucket in filter(entries.get, churners):
+        site.cluster.dwctl("trash", "purge", bucket, "--yes").good()
+    site.wait_for_rounds("trash.space")
+    left = site.ask("status")["usable_capacity"]["free_bytes"]
+    print(f"{promised // MIB} MiB promised, {count * FILL_BYTES // MIB} written, {left // MIB} left")  # noqa: T201 - the figures of a run
+    assert count * FILL_BYTES + left <= 1.1 * promised
 
 
 @pytest.fixture
@@ -176,26 +210,34 @@ def test_trash_gives_way_fairly_and_only_where_it_helps(
     rng, s3, victim = site.rng, site.connect(), site.rng.choice(site.cluster.names)
     leave_useless_entries(site, s3)
     files = have_accident(site, s3)
-    kept = {bucket: site.count_entries(bucket) for bucket in ("quiet", "moved")}
-    metadata, device = site.cluster.data(victim), site.cluster.device(victim)
-    take_space(site, metadata, shutil.disk_usage(metadata).free - LOW_METADATA_BYTES)
+    kept = site.count_entries()
+    kept["notes"] = squeeze_metadata(site, s3, site.cluster.data(victim))
+    assert kept["notes"] > NOTE_FILES / 4, "far more rows were dropped than was needed"
 
-    buckets = [f"busy{number}" for number in range(rng.randint(1, 2))]
+    buckets, device = [f"busy{number}" for number in range(rng.randint(1, 2))], site.cluster.device(victim)
+    site.create_bucket("scratch", "ann")
+    churn(site, s3, "scratch", 0.3 * site.capacity)
+    empty_bucket(s3, "scratch")
+    s3.delete_bucket(Bucket="scratch")
     for bucket in buckets:
         site.create_bucket(bucket, rng.choice(("ann", "bob")), *rng.choice(((), ("--compression", "zstd"))))
         list(site.pool.map(lambda number, name=bucket: put(s3, name, str(number), b"stays"), range(RESIDENT_FILES)))
-        churn(site, s3, bucket, 1.1 * site.capacity / len(buckets))
+        churn(site, s3, bucket, 0.8 * site.capacity / len(buckets))
     take_space(site, device, int(rng.uniform(0.1, 0.5) * shutil.disk_usage(device).free) + 1)
-    assert {bucket: site.count_entries(bucket) for bucket in kept} == kept
-    status = site.ask("status")
-    held = sum(int(row["trash_bytes"]) for row in status["devices"])
-    assert held > 0.1 * nodes * DEVICE_BYTES, "far more was dropped than was needed"
+    entries = site.count_entries()
+    assert {bucket: entries[bucket] for bucket in kept} == kept
+    assert entries["scratch"], "the deleted bucket lost more than its share"
+    assert site.measure_used() > 0.4 * nodes * DEVICE_BYTES, "far more was dropped than needed"
 
-    until("the loss is reported", lambda: site.list_alerts("TrashShrinking"))
-    assert all(any(name in alert["summary"] for name in buckets) for alert in site.list_alerts("TrashShrinking"))
-    (alert,) = until("the accident is reported", lambda: site.list_alerts("BucketEmptied"))
+    churners = [*buckets, "scratch"]
+    alerts = until("the loss is reported", lambda: site.list_alerts("TrashShrinking"))
+    assert all(any(name in alert["summary"] for name in (*churners, "notes")) for alert in alerts)
+    (alert,) = until(
+        "the accident is reported",
+        lambda: [row for row in site.list_alerts("BucketEmptied") if "quiet" in row["command"]],
+    )
     site.cluster.dwctl(*shlex.split(alert["command"])[1:], "--yes").good()
     assert {key: s3.get_object(Bucket="quiet", Key=key)["Body"].read() for key in files} == files
 
-    check_free_space(site, s3)
-    assert site.count_entries("moved") == kept["moved"]
+    check_free_space(site, s3, churners)
+    assert site.count_entries()["moved"] == kept["moved"]

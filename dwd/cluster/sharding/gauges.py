@@ -17,6 +17,7 @@ from dwd.meta.core.tx import Reader, has_table
 from dwd.meta.local import Consensus
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.meter import Meter
+from dwd.meta.store.vacuum import measure_used_bytes
 from dwd.runtime.worker import Progress
 
 HISTORY_ROWS_SAMPLED = 5_000
@@ -124,13 +125,10 @@ def _measure_database(reader: Reader) -> int:
 
     Free pages do not count. Neither do the changes that are kept for backups, because both new shards inherit them.
     """
-    ((used,),) = reader.rows(
-        "SELECT (page_count - freelist_count) * page_size"
-        " FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
-    )
+    used = measure_used_bytes(reader)
     ((objects, inline),) = reader.rows("SELECT total(objects), total(max(bytes - packed, 0)) FROM buckets")
     live = int(objects * ROW_BYTES + inline)  # one large deleted object makes the estimate of the history far too high
-    return min(int(used), max(live, int(used) - _estimate_history_bytes(reader)))
+    return min(used, max(live, used - _estimate_history_bytes(reader)))
 
 
 def _estimate_history_bytes(reader: Reader) -> int:

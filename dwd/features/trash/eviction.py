@@ -4,30 +4,33 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TypeAlias
 
 import structlog
 
 from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import HOUR_SECONDS
 from dwd.features.context import FeatureContext
-from dwd.features.trash.core.fairness import Claim, choose_claim
+from dwd.features.trash.core.fairness import BucketId, Claim, choose_claim
 from dwd.features.trash.core.reach import Reach
 from dwd.features.trash.signals import EVICTED
 from dwd.features.trash.survey import Place, get_survey
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
-from dwd.meta.trash.buckets import find_owner, report_eviction
+from dwd.meta.trash.buckets import exists, find_owner, report_eviction
 from dwd.meta.trash.settings import trash_seconds
 from dwd.runtime.observability.metrics import Reading
 
 COMMANDS_MAX = 16
 COMMAND_SECONDS = 3.0
-SKIP_SECONDS = 10.0
-"""How long a shard that failed a command is left out. Other entries go instead."""
+OUTAGE_SECONDS = 15.0
+"""How long a full disk waits for the shards of the chosen bucket, before other buckets give way instead."""
+DOUBT_SECONDS = 60.0
+"""How long a failure is remembered, and a drop that got no answer may still be seen to commit."""
 PORTIONS = 4
 """The bucket that gives way is chosen at least this often in a step."""
 AGE_SHARE, SPAN_MS_MIN = 0.05, 250
@@ -39,10 +42,21 @@ Weights: TypeAlias = Mapping[Place, int]
 _log = structlog.get_logger("dwd.meta")
 
 
+@frozen
+class _Doubt:
+    """A drop that got no answer. `block_weight` is what it would take off the devices."""
+
+    before: TrashTotal
+    block_weight: int
+    sent_at: float
+
+
 class Evictor:
     def __init__(self, context: FeatureContext) -> None:
         self._meta, self._clock, self._survey = context.meta, context.clock, get_survey(context)
-        self._failed_at: dict[GroupId, float] = {}
+        self._outages: dict[GroupId, tuple[float, float]] = {}
+        """The first and the last of a shard's failures in a row."""
+        self._doubts: dict[Place, _Doubt] = {}
         self._reaches: dict[str, Reach] = {}
         """The buckets that gave way, the latest last."""
 
@@ -51,18 +65,25 @@ class Evictor:
         latest = list(self._reaches.items())[-ALERTS_MAX:]
         return [(reach.get_lost(now), {"bucket": bucket}) for bucket, reach in latest]
 
-    async def evict(self, weigh: Callable[[], Weights], excess: int, *, of_blocks: bool) -> Counter[Place]:
+    async def evict(
+        self, weigh: Callable[[], Weights], excess: int, spared: Collection[BucketId], *, of_blocks: bool, is_full: bool
+    ) -> Counter[Place]:
         """Drops entries that weigh about `excess`, and returns the weight that each place lost."""
-        now, lost = self._clock.monotonic(), Counter[Place]()
-        self._failed_at = {group: at for group, at in self._failed_at.items() if now < at + SKIP_SECONDS}
+        now, lost, failed = self._clock.monotonic(), Counter[Place](), set[GroupId]()
+        self._outages = {group: times for group, times in self._outages.items() if now < times[1] + DOUBT_SECONDS}
         for _ in range(COMMANDS_MAX):
-            weights = {place: weight for place, weight in weigh().items() if place.group not in self._failed_at}
+            gone = {group for group in failed if is_full and now >= self._outages[group][0] + OUTAGE_SECONDS}
+            weights = {place: weight for place, weight in weigh().items() if place.bucket_id not in spared}
+            weights = {place: weight for place, weight in weights.items() if place.group not in gone}
             if not any(weights.values()) or lost.total() >= excess:
                 break
             totals = self._survey.map_totals()
             claim = choose_claim(self._list_claims(weights, totals))
-            places = [place for place in weights if (place.bucket, place.created) == (claim.bucket, claim.created)]
-            place, *later = sorted(places, key=lambda place: totals[place].oldest)
+            places = [place for place in weights if place.bucket_id == (claim.bucket, claim.created)]
+            reachable = [place for place in places if place.group not in failed]
+            if not any(weights[place] for place in reachable):
+                break
+            place, *later = sorted(reachable, key=lambda place: totals[place].oldest)
             total, portion = totals[place], min(excess - lost.total(), math.ceil(excess / PORTIONS))
             entry_weight = claim.weight / sum(totals[place].entries for place in places)
             is_weighed = of_blocks and 2 * sum(totals[place].block_bytes for place in places) >= claim.weight
@@ -73,21 +94,39 @@ class Evictor:
                 limit=DROPPED_MAX if is_weighed else min(DROPPED_MAX, math.ceil(portion / entry_weight)),
                 bytes_max=portion if of_blocks else 0,
             )
+            self._doubts[place] = _Doubt(before=total, block_weight=min(command.bytes_max, weights[place]), sent_at=now)
             try:
                 receipt = await self._meta.shard(place.group, command, deadline=self._deadline())
+                del self._doubts[place]
                 if receipt.count:
                     lost[place] += receipt.size if is_weighed else math.ceil(receipt.count * entry_weight)
                     await self._report(total, receipt.count)
                 await self._survey.read_shard(place.group, linearizable=True)
+                self._outages.pop(place.group, None)
             except DwError as error:
                 _log.warning("the trash of a shard cannot give way", shard=place.group, error=str(error))
-                self._failed_at[place.group] = self._clock.monotonic()
+                failed.add(place.group)
+                self._outages[place.group] = (self._outages.get(place.group, (now, now))[0], now)
         return lost
 
+    async def report_late_drops(self) -> Counter[Place]:
+        """Reports the drops that committed without an answer, and returns the weight that they took off devices."""
+        now, lost = self._clock.monotonic(), Counter[Place]()
+        self._doubts = {place: doubt for place, doubt in self._doubts.items() if now < doubt.sent_at + DOUBT_SECONDS}
+        totals = self._survey.map_totals() if self._doubts else {}
+        for place, doubt in list(self._doubts.items()):
+            before, after = doubt.before, totals.get(place)
+            if place.group in self._survey.shards and (after is None or after.oldest > before.oldest):
+                del self._doubts[place]
+                self._outages.pop(place.group, None)
+                lost[place] = doubt.block_weight
+                await self._report(before, max(1, before.entries - (after.entries if after else 0)))
+        return +lost
+
     def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
-        view, places = self._meta.view, defaultdict[tuple[str, int], list[Place]](list)
+        view, places = self._meta.view, defaultdict[BucketId, list[Place]](list)
         for place in weights:
-            places[place.bucket, place.created].append(place)
+            places[place.bucket_id].append(place)
         return [
             Claim(
                 bucket=bucket,
@@ -95,7 +134,7 @@ class Evictor:
                 owner=(owner := find_owner(view, bucket, created)),
                 weight=weight,
                 size=sum(totals[place].size for place in own),
-                bucket_quota=view.quota(Holder.BUCKET, bucket).bytes,
+                bucket_quota=view.quota(Holder.BUCKET, bucket).bytes if exists(view, bucket, created) else 0,
                 owner_quota=view.quota(Holder.USER, owner).bytes,
             )
             for (bucket, created), own in places.items()

@@ -8,26 +8,29 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from dwd.api.admin.context import DeviceReport
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, hex_id
-from dwd.base.limits import disk_reserve_bytes
+from dwd.base.ids import CONTROL_GROUP, GroupId, hex_id
+from dwd.base.limits import BUNDLED_BYTES_MAX, disk_reserve_bytes
 from dwd.base.units import GIB
 from dwd.blocks.devices.volume_workers import CompactionWorker
 from dwd.blocks.healing.gc import GcWorker
 from dwd.features.context import FeatureContext
 from dwd.features.trash import signals
 from dwd.features.trash.bundle_sweep import BundleSweep
-from dwd.features.trash.core.headroom import DiskSpace, Headroom
+from dwd.features.trash.core.headroom import SPARE_BYTES_MIN, DiskSpace, Headroom
 from dwd.features.trash.disks import LocalDisks
 from dwd.features.trash.eviction import Evictor
-from dwd.features.trash.survey import compute_reach_seconds, get_survey
+from dwd.features.trash.survey import Place, compute_reach_seconds, get_survey
 from dwd.meta.disk.reclaiming import KIND, Reclaimable
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.records import Records
+from dwd.meta.store.databases import Databases
+from dwd.meta.store.vacuum import measure_used_bytes
 from dwd.meta.trash.buckets import exists
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.runtime.observability.metrics import Reading
@@ -59,6 +62,9 @@ class TrashSpaceWorker:
         self._headrooms: defaultdict[int, Headroom] = defaultdict(Headroom)
         self._is_short = self._is_reclaiming = self._has_dead_bytes = False
         self._held_at, self._released_row_bytes = -math.inf, 0
+        self._used_bytes: dict[GroupId, int] = {}
+        self._stepped: Mapping[int, DiskSpace] = {}
+        """The devices for which the last step was taken, as they were before it."""
         self.idle_seconds = ROOMY_SECONDS
 
     @property
@@ -68,15 +74,22 @@ class TrashSpaceWorker:
     async def work(self) -> Progress:
         """Measures the disks, and takes the next step for one that is short of space."""
         await self._survey.refresh(remote_seconds=ROOMY_SECONDS if self._is_short else REMOTE_SECONDS)
+        self._follow_blocks(await self.evictor.report_late_drops())
         devices = await self._measure_devices()
+        unhelped = self._find_unhelped(devices)
+        if unhelped:
+            guess = sum(self._survey.guess_blocks().values())
+            devices |= {key: replace(devices[key], weight=guess) for key in unhelped}
+        if self._headrooms[METADATA].is_waiting:
+            self._count_released_pages()
         spaces, now = devices | self._measure_metadata(devices), self._clock.monotonic()
         self._is_short = any(space.room < space.wanted and space.weight for space in devices.values())
         excesses = {key: self._headrooms[key].plan_step(space, now) for key, space in spaces.items()}
         is_stalled = any(self._headrooms[key].is_waiting and space.is_settled for key, space in devices.items())
         if excess := excesses.pop(METADATA, 0):
             await self._evict_rows(spaces[METADATA], excess)
-        if (excess := max(excesses.values(), default=0)) and not self._sweep.is_busy:
-            await self._evict_blocks({key: devices[key] for key in excesses if excesses[key]}, excess)
+        if any(excesses.values()) and not self._sweep.is_busy:
+            await self._evict_blocks(devices, excesses, unhelped)
         is_full = any(space.is_full and space.size > 0 for space in devices.values())
         has_more = await self._sweep.advance(is_needy=is_full or is_stalled)
         if self._is_reclaiming and (is_full or any(self._headrooms[key].is_waiting for key in devices)):
@@ -89,18 +102,58 @@ class TrashSpaceWorker:
         return Progress.BUSY if has_more else Progress.IDLE
 
     async def _evict_rows(self, space: DiskSpace, excess: int) -> None:
-        lost = (await self.evictor.evict(self._survey.weigh_local_rows, excess, of_blocks=False)).total()
-        self._headrooms[METADATA].begin_step(space, lost, self._clock.monotonic())
-        self._released_row_bytes += lost  # the command that drops a row frees its pages
-        self._context.workers.wake(VacuumWorker.name)  # it counts them
+        headroom, weigh = self._headrooms[METADATA], self._survey.weigh_local_rows
+        self._used_bytes = {}
+        self._count_released_pages()
+        spared = headroom.list_spared(space, self._clock.monotonic())
+        if lost := await self.evictor.evict(weigh, excess, spared, of_blocks=False, is_full=space.is_full):
+            headroom.begin_step(space, lost.total(), self._clock.monotonic(), {place.bucket_id for place in lost})
+            self._count_released_pages()  # before writers fill them again
+            self._context.workers.wake(VacuumWorker.name)  # it counts them as room
 
-    async def _evict_blocks(self, short: Mapping[int, DiskSpace], excess: int) -> None:
-        lost = await self.evictor.evict(self._survey.weigh_blocks, excess, of_blocks=True)
+    def _count_released_pages(self) -> None:
+        databases = self._context.get(Databases)
+        for group in filter(self._context.meta.position, self._survey.shards):
+            with suppress(DwError):  # the replica has left this node
+                used = databases.readers(group).run_in_transaction(measure_used_bytes)
+                self._released_row_bytes += max(0, self._used_bytes.get(group, used) - used)
+                self._used_bytes[group] = used
+
+    def _find_unhelped(self, devices: Mapping[int, DiskSpace]) -> set[int]:
+        """Returns the full disks that the weighed trash cannot free. They try the entries that weigh nothing."""
+        full = {key: space for key, space in devices.items() if space.is_full}
+        weights, unhelped = self._survey.weigh_blocks() if full else {}, set[int]()
+        for key, space in full.items():
+            spared = self._headrooms[key].list_spared(space, self._clock.monotonic())
+            weight = sum(weight for place, weight in weights.items() if place.bucket_id not in spared)
+            if space.room + weight * space.scale < SPARE_BYTES_MIN or not weight:
+                unhelped.add(key)
+        return unhelped
+
+    async def _evict_blocks(
+        self, devices: Mapping[int, DiskSpace], excesses: Mapping[int, int], unhelped: Collection[int]
+    ) -> None:
+        """Takes a step for the disk that needs the largest, or for the next if no bucket can help that one."""
+        self._stepped = {key: devices[key] for key in excesses if excesses[key]}
+        for key in sorted(self._stepped, key=lambda key: -excesses[key]):
+            space, weigh = devices[key], self._survey.guess_blocks if key in unhelped else self._survey.weigh_blocks
+            spared = self._headrooms[key].list_spared(space, self._clock.monotonic())
+            if any(weight and place.bucket_id not in spared for place, weight in weigh().items()):
+                lost = await self.evictor.evict(weigh, excesses[key], spared, of_blocks=True, is_full=space.is_full)
+                self._follow_blocks(lost)
+                return
+
+    def _follow_blocks(self, lost: Mapping[Place, int]) -> None:
+        """Awaits the space of a step. A deleted bucket's bundles are not rewritten, and go with their last entry."""
+        if not lost:
+            return
         self._sweep.add(lost)
-        # The bundles of a deleted bucket are not rewritten. They return their space with their last entry.
-        is_judged = all(exists(self._context.meta.view, place.bucket, place.created) for place in lost)
-        for key, space in short.items():
-            self._headrooms[key].begin_step(space, lost.total(), self._clock.monotonic(), is_judged=is_judged)
+        view, totals = self._context.meta.view, self._survey.map_totals().items()
+        small = {place for place, total in totals if total.size <= total.entries * BUNDLED_BYTES_MAX}
+        bundled = {place for place in small.intersection(lost) if not exists(view, *place.bucket_id)}
+        buckets, deferred = {place.bucket_id for place in lost.keys() - bundled}, sum(lost[place] for place in bundled)
+        for key, space in self._stepped.items():
+            self._headrooms[key].begin_step(space, sum(lost.values()), self._clock.monotonic(), buckets, deferred)
 
     async def _measure_devices(self) -> dict[int, DiskSpace]:
         """Returns the space of each file system that has writable devices."""

@@ -12,6 +12,8 @@ from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, stamp_ms
 from dwd.features.context import FeatureContext, per_node
+from dwd.features.trash.core.fairness import BucketId
+from dwd.features.trash.core.headroom import SPARE_BYTES_MIN
 from dwd.meta.core.shard.queries import GetCounts, GetUsage
 from dwd.meta.core.shard.rows import Usage
 from dwd.meta.core.shard.trash.commands import GetTrashTotals, TrashTotal
@@ -26,6 +28,10 @@ class Place(NamedTuple):
     group: GroupId
     bucket: str
     created: int
+
+    @property
+    def bucket_id(self) -> BucketId:
+        return self.bucket, self.created
 
 
 @frozen
@@ -86,6 +92,14 @@ class Survey:
             return total.block_bytes + missed * max(0, total.size - total.meta_bytes) // sizes[name]
 
         return {place: weigh(total) for place, total in totals.items()}
+
+    def guess_blocks(self) -> dict[Place, int]:
+        """Does what `weigh_blocks` does, but a trash that weighs next to nothing counts with its size outside rows."""
+        totals = self.map_totals()
+        return {
+            place: max(weight, totals[place].size - totals[place].meta_bytes) if weight < SPARE_BYTES_MIN else weight
+            for place, weight in self.weigh_blocks().items()
+        }
 
     async def refresh(self, *, remote_seconds: float) -> Collection[GroupId]:
         """Reads the local replicas that have changed, and other shards once their figures are `remote_seconds` old.

@@ -15,6 +15,7 @@ import apsw
 
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
+from dwd.meta.core.tx import Reader
 from dwd.meta.store import database
 from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.database import PAGE_BYTES, translate_db_errors
@@ -78,6 +79,15 @@ def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -
     if size - free > min(free, spare_bytes, size if urgent else REWRITE_BYTES_MAX):
         return VacuumResult(reusable_bytes=free)
     return None
+
+
+def measure_used_bytes(reader: Reader) -> int:
+    """Returns the size of the database without its free pages."""
+    ((used,),) = reader.rows(
+        "SELECT (page_count - freelist_count) * page_size"
+        " FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+    )
+    return int(used)
 
 
 def _release_pages(connection: apsw.Connection, checkpointer: Checkpointer, pages: int) -> None:

@@ -17,7 +17,7 @@ from dwctl.views.status_page import render_trash
 from dwd.api.admin.context import DeviceReport
 from dwd.api.admin.rpc import protection
 from dwd.base import subjects
-from dwd.base.errors import NoSpace, Unavailable
+from dwd.base.errors import NoSpace, OutcomeUnknown, Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.instants import parse_time
 from dwd.base.limits import disk_reserve_bytes
@@ -25,9 +25,10 @@ from dwd.base.units import DAY_MS, GIB, KIB, MIB
 from dwd.base.versions import Versioning
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
-from dwd.features.trash import bundle_sweep, doctor, emptied_worker, space_worker
+from dwd.features.trash import bundle_sweep, doctor, emptied_worker, eviction, space_worker
 from dwd.features.trash.api import add_trash
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
+from dwd.features.trash.core.headroom import DiskSpace, Headroom
 from dwd.features.trash.disks import LocalDisks
 from dwd.meta.core.control.commands import CreateUser, Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
@@ -36,6 +37,7 @@ from dwd.meta.core.shard.commands import AckGc
 from dwd.meta.core.shard.queries import GcPage
 from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash
 from dwd.meta.disk import reclaiming
+from dwd.meta.store.databases import Databases
 from dwd.meta.trash import buckets
 from dwd.meta.trash.client import Trash
 from dwd.objects.core.headers import ObjectHeaders
@@ -65,7 +67,7 @@ class Site:
     def __init__(self, node: ObjectNode, stack: ExitStack) -> None:
         self.node, self.stack, self.free, self.used, self.seconds_ahead = node, stack, 1_000, 0, 0
         self.metadata = SimpleNamespace(free=GIB, total=GIB, reusable=0, trash=0)
-        self.released = 0
+        self.released, self.databases = 0, node.groups.databases
         self.disks = LocalDisks(devices=AsyncMock(), metadata=self.metadata, metadata_file_system=1)
 
     def build_context(self) -> FakeContext:
@@ -77,7 +79,7 @@ class Site:
             topology=SimpleNamespace(devices=lambda: {DEVICE: SimpleNamespace(is_placeable=True)}),
             workers=Mock(),
             stack=self.stack,
-            components={LocalDisks: self.disks, ErasureBlockStore: self.node.shelf},
+            components={LocalDisks: self.disks, ErasureBlockStore: self.node.shelf, Databases: self.databases},
         )
 
     async def start(self, module=space_worker) -> Worker:
@@ -114,8 +116,8 @@ class Site:
     def count_held(self) -> int:
         return sum(map(len, self.node.shelf.held.values())) // SIZE
 
-    async def run(self, worker: Worker) -> None:
-        """Lets the worker take its steps, and collects the garbage after each."""
+    async def run(self, worker: Worker, *, elsewhere: str = "") -> None:
+        """Lets the worker take its steps, and collects the garbage after each. `elsewhere` uses other devices."""
         meta = self.node.meta
         for _ in range(12):
             held = self.count_held()
@@ -124,7 +126,11 @@ class Site:
                 rows = (await meta.read_group(group, GcPage(before=END_OF_TIME), deadline=soon())).rows
                 if blocks := tuple(row.stored.block for row in rows):
                     await meta.shard(group, AckGc(blocks=blocks), deadline=soon())
-                    self.released += sum(len(self.node.shelf.held.pop(block)) for block in blocks) // SIZE
+                    released = sum(len(self.node.shelf.held.pop(block)) for block in blocks) // SIZE
+                    if elsewhere and group == meta.view.group_of(elsewhere, ""):
+                        held -= released
+                    else:
+                        self.released += released
             freed = held - self.count_held()
             self.free, self.used = self.free + freed, self.used - freed
 
@@ -210,8 +216,12 @@ async def test_deleting_from_a_nearly_full_store_drops_nothing(site: Site) -> No
     assert await site.list_trash() == list(range(20))
 
 
-async def test_other_shards_give_way_when_one_has_no_leader(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    await site.fill_trash()
+@pytest.mark.parametrize("free", [1, 3])
+async def test_quiet_bucket_gives_way_for_an_unreachable_one_only_if_the_disk_stays_full(
+    site: Site, monkeypatch: pytest.MonkeyPatch, free: int
+) -> None:
+    await site.churn("aaa", 30)
+    await site.churn("zzz", 10, first=30)
     worker, meta, propose = await site.start(), site.node.meta, site.node.meta.shard
 
     async def propose_unless_first(group, command, **options):
@@ -220,9 +230,104 @@ async def test_other_shards_give_way_when_one_has_no_leader(site: Site, monkeypa
         return await propose(group, command, **options)
 
     monkeypatch.setattr(meta, "shard", propose_unless_first)
-    site.free = 1
+    site.free = free
+    for site.seconds_ahead in (0, 10):
+        await settle(worker)
+    assert await site.list_trash() == list(range(40))
+    site.seconds_ahead = 20
     await settle(worker)
-    assert set(range(20)).difference(await site.list_trash()) == {1, 3}
+    assert (30 not in await site.list_trash()) == (free == 1)
+
+
+async def test_drop_that_commits_without_an_answer_is_reported_and_awaited(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await site.churn("aaa", 40)
+    worker, meta, propose = await site.start(), site.node.meta, site.node.meta.shard
+
+    async def lose_answer(group, command, **options):
+        await propose(group, command, **options)
+        raise OutcomeUnknown("test.lost", "the answer got lost")
+
+    monkeypatch.setattr(meta, "shard", lose_answer)
+    monkeypatch.setattr(eviction, "EVICTED", Mock())
+    site.free = 1
+    for site.seconds_ahead in (0, 11, 22):
+        await settle(worker)
+    assert await site.list_trash() == list(range(1, 40))
+    eviction.EVICTED.add.assert_called_once_with(1, bucket="aaa")
+
+
+async def test_full_disk_tries_entries_that_weigh_nothing(site: Site) -> None:
+    service = site.node.service
+    for key in range(20):
+        await site.put(key, SIZE)
+        await service.copy(ADMIN, CopySource(bucket="aaa", key=str(key)), "aaa", f"100{key}", deadline=soon())
+        await site.delete(key)
+        await site.delete(int(f"100{key}"))
+    await Trash(site.node.meta, CLOCK).purge(DropTrash(bucket="aaa", prefix="100"))  # they carried the weight
+    await service.create_upload(ADMIN, "aaa", "open", headers=ObjectHeaders(), checksum_kind=None, deadline=soon())
+    site.used = 20
+    worker = await site.start()
+    site.free = 2
+    await site.run(worker)
+    assert len(await site.list_trash()) == 20
+    site.free = 0
+    await site.run(worker)
+    assert 0 < site.free < 5
+
+
+@pytest.mark.parametrize("is_stalled", [True, False])
+async def test_deleted_bucket_stays_when_dropping_it_gains_nothing(site: Site, is_stalled: bool) -> None:
+    await site.churn("aaa", 40)
+    await site.node.service.delete_bucket(ADMIN, "aaa", deadline=soon())
+    worker = await site.start()
+    site.free = 1 if is_stalled else 3
+    for site.seconds_ahead in range(0, 300, 31):
+        await (settle(worker) if is_stalled else site.run(worker, elsewhere="aaa"))
+    (total,) = await Trash(site.node.meta, CLOCK).totals("aaa")
+    assert 32 <= total.entries < 40
+
+
+def test_full_disk_goes_on_with_bundles_that_return_only_with_their_last_entry() -> None:
+    headroom, space = Headroom(), DiskSpace(room=0, used=GIB, wanted=GIB, weight=GIB, released=0)
+    step = headroom.plan_step(space, 0)
+    headroom.begin_step(space, step, 0, deferred=step)
+    assert headroom.plan_step(space, 1) >= step > 0
+
+
+async def test_next_bucket_gives_way_when_the_largest_lies_on_other_devices(site: Site) -> None:
+    await site.churn("aaa", 30)
+    await site.churn("zzz", 10, first=30)
+    worker = await site.start()
+    site.free = 0
+    for site.seconds_ahead in (0, 31):
+        await site.run(worker, elsewhere="aaa")
+    assert site.free > 1
+    assert 3 in await site.list_trash()
+
+
+def test_wait_for_a_stalled_collection_is_bounded() -> None:
+    headroom = Headroom()
+    space = DiskSpace(room=0, used=GIB, wanted=GIB, weight=GIB, released=0, is_settled=False)
+    for now in range(0, 10_000, 500):
+        step = headroom.plan_step(space, now)
+        assert step
+        headroom.begin_step(space, step, now, {("aaa", 1)})
+
+
+async def test_quota_of_a_namesake_does_not_condemn_a_deleted_bucket(site: Site) -> None:
+    service, meta = site.node.service, site.node.meta
+    await site.churn("aaa", 4)
+    await service.delete_bucket(ADMIN, "aaa", deadline=soon())
+    await service.create_bucket(ADMIN, "aaa", deadline=soon())
+    await meta.control(SetQuota(holder=Holder.BUCKET, name="aaa", quota=Quota(bytes=SIZE)), deadline=soon())
+    await site.churn("zzz", 20)
+    worker = await site.start()
+    site.free = 1
+    await site.run(worker)
+    assert site.free > 1
+    assert [total.entries for total in await Trash(meta, CLOCK).totals("aaa")] == [4]
 
 
 async def test_owner_who_churns_gives_way_although_each_of_its_buckets_holds_less(site: Site) -> None:
@@ -302,7 +407,10 @@ async def test_entries_that_weigh_nothing_count_with_what_their_bucket_stores(si
     site.disks.devices.set_trash_bytes.assert_awaited_with(DEVICE, pytest.approx(SIZE, rel=0.01))
 
 
-async def test_inline_entries_give_way_until_the_metadata_disk_has_as_much_room(site: Site) -> None:
+@pytest.mark.parametrize("frees_pages", [True, False])
+async def test_inline_entries_give_way_while_that_frees_pages(site: Site, frees_pages: bool) -> None:
+    if not frees_pages:
+        site.databases = Mock(**{"readers.return_value.run_in_transaction.return_value": GIB})
     for key in range(150):
         await site.put(key, 15 * KIB)
     await asyncio.gather(*map(site.delete, range(150)))
@@ -311,8 +419,9 @@ async def test_inline_entries_give_way_until_the_metadata_disk_has_as_much_room(
     rows = site.metadata.trash
     for _ in range(20):
         await settle(worker)
-        site.metadata.reusable = rows - (await Trash(site.node.meta, CLOCK).totals())[0].meta_bytes
-    assert 70 <= len(await site.list_trash()) <= 110
+        if frees_pages:
+            site.metadata.reusable = rows - (await Trash(site.node.meta, CLOCK).totals())[0].meta_bytes
+    assert len(await site.list_trash()) in (range(70, 111) if frees_pages else range(135, 150))
 
 
 @pytest.mark.parametrize("free_mib", [0, 100, 129, 200])
