@@ -54,7 +54,7 @@ backup_repositories: {main: {location: /elsewhere, lock_days: 1, read_only: true
 """The fields that differ only after their entry was replaced, or that need a Vault server or a MinIO stand-in."""
 OWNER = "buckets: {photos: {owner: bob, owner_grant: false}}"
 """It is only compared, because a new owner also changes the ACL."""
-NOT_STORED = {"identity", "take_over"}
+NOT_STORED = {"identity", "take_over", "trust_policy"}
 
 
 @pytest.fixture(scope="module")

@@ -52,9 +52,12 @@ def server(
         volumes = parse_volumes(directories or variables.volumes)
         if variables.volumes and not has_store(volumes):  # MinIO prefers the variable, and release 1.5 did not
             volumes = parse_volumes(variables.volumes)
+        if link is not None and not has_store(volumes):  # the image of release 1.5 worked in the link's directory
+            former = parse_volumes([str(link.parent / name) for name in directories or variables.volumes])
+            volumes = former if has_store(former) else volumes
         require_parity(variables.parity, len(volumes))
         folder = find_store(volumes)
-        tls, authorities = read_certificates(certs_dir)
+        tls, authorities = read_certificates(certs_dir, folder)
         values = {**variables.settings, **tls, "telemetry.log_format": "json" if as_json else "auto"}
         if address:
             values["listen.s3"] = check_setting("--address", "listen.s3", address)

@@ -67,6 +67,8 @@ async def _replace_key(context: AdminContext, former_id: str, key: AccessKey, *,
     limits = view.iam_attributes(Entity.KEY, replaced[0].access_key) if replaced else {}
     generation, parents = secrets.token_hex(8), {build_parent_reference(view, row.access_key) for row in replaced}
     children = [name for name in own if name != key.id and view.iam_attributes(Entity.KEY, name).get(PARENT) in parents]
+    if is_disabled := any(row.standing is not Standing.ENABLED for row in replaced):
+        _log.warning("the key is disabled, as the former one was", hint=f"run `dwctl key enable {key.id}`")
     for forget in await KEY_IMPORTS.load_active(context):
         await forget(context, key.id)
     await iam.commit_iam_edits(
@@ -77,7 +79,7 @@ async def _replace_key(context: AdminContext, former_id: str, key: AccessKey, *,
             access_key=key.id,
             user=FIRST_USER,
             sealed_secret=encrypt_secret(context.keyring(), key),
-            disabled=any(row.standing is not Standing.ENABLED for row in replaced),
+            disabled=is_disabled,
             replace=key.id in own,
         ),
     )
@@ -106,12 +108,12 @@ def _compute_digest(cluster: str, key: AccessKey) -> str:
 
 
 def _read_last_digest(cluster: str, folder: Path) -> str:
-    """Returns the digest of the key of the last start. Before release 2.0, only the owner's files had that key."""
-    with suppress(OSError):
-        return read_text(folder / GIVEN_KEY_DIGEST)
+    """Returns the digest of the key of the last start. The owner's files come first: release 1.5 writes only those."""
     with suppress(OSError, ValueError, KeyError):
         last = json.loads(read_text(folder / OPERATOR / "s3.json"))
         return _compute_digest(cluster, AccessKey(id=last["access_key"], secret=last["secret_key"]))
+    with suppress(OSError):
+        return read_text(folder / GIVEN_KEY_DIGEST)
     return ""
 
 

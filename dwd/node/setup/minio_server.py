@@ -31,16 +31,20 @@ _DEFAULTS = {
 }
 
 
-def read_certificates(certs_dir: Path | None) -> tuple[dict[str, str], bytes]:
+def read_certificates(certs_dir: Path | None, folder: Path) -> tuple[dict[str, str], bytes]:
     """Returns the TLS settings for MinIO's directory of certificates, and the CA certificates in it.
 
-    Raises InvalidArgument rather than serve plain HTTP where TLS may have been meant.
+    Raises InvalidArgument rather than serve plain HTTP where TLS may have been meant. `folder` is the store's.
     """
     directory = (certs_dir or Path(os.path.expanduser("~/.minio/certs"))).absolute()  # noqa: PTH111 - never raises
     certificate, key = directory / "public.crt", directory / "private.key"
     settings: dict[str, str] = {}
     try:
         if not (os.path.lexists(directory) if certs_dir is None else directory.exists()):
+            if certs_dir and portable.exists(folder / CONFIG) and certificate.name in read_text(folder / CONFIG):
+                message = f"{directory} does not exist, and the store has served TLS so far"
+                hint = "mount the certificates there; for plain HTTP, omit --certs-dir or name an empty directory"
+                raise InvalidArgument("server.certificates", message, hint=hint)
             return {}, b""  # MinIO's Helm chart names a directory even without TLS
         entries = [path for path in directory.iterdir() if not path.name.startswith(".") and path.name != "CAs"]
         if any(key.name in list_names(path) for path in entries):

@@ -107,7 +107,7 @@ def _link_folder(volume: Path) -> None:
         link.symlink_to(VOLUME_FOLDER)
     except OSError as error:
         message = f"cannot make {link} a link to the store in {VOLUME_FOLDER}: {error.strerror}"
-        hint = f"keep only one of the two, as {VOLUME_LINK}; they are equal if a copy has followed the link"
+        hint = f"the store is in {VOLUME_FOLDER}; move {VOLUME_LINK} away, which a copy or release 1.5 has made"
         raise SafetyRefused("server.other_store", message, hint=hint) from None
 
 

@@ -97,7 +97,8 @@ def _mark_folders(folders: Sequence[Path]) -> None:
         if set(list_names(folder)) - {BUCKET_MARK}:
             _log.warning("the files in a bucket's folder are not served; upload them", folder=str(folder))
         with suppress(OSError):
-            (folder / BUCKET_MARK).touch()
+            if not folder.is_mount():  # it may outlive the store's volume on purpose
+                (folder / BUCKET_MARK).touch()
 
 
 async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:

@@ -17,8 +17,8 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.node.cli import app
 from dwd.node.commands import server
 from dwd.node.serving.gateway_options import gateway_options
-from dwd.node.setup import minio_variables
-from dwd.node.setup.quickstart import prepare_store
+from dwd.node.setup import given_key, minio_variables, provisioning
+from dwd.node.setup.quickstart import GIVEN_KEY_DIGEST, OPERATOR, prepare_store
 from dwd.runtime.clock import SystemClock, SystemRng
 from perf.peers.minio import write_certificates
 
@@ -183,6 +183,37 @@ def test_certificates_serve_both_ports_and_half_a_pair_is_refused(start, tmp_pat
     certificate.unlink()
     with pytest.raises(DwError, match=r"cannot read .*public\.crt"):
         start("data")
+
+
+def test_store_with_tls_refuses_to_start_without_its_directory_of_certificates(start, tmp_path):
+    write_certificates(tmp_path / "certs", "127.0.0.1")
+    start("-S certs data")
+    shutil.rmtree("certs")
+    with pytest.raises(DwError, match="has served TLS so far"):
+        start("-S certs data")
+    assert start("data").settings.tls.s3_certificate is None
+
+
+def test_relative_directory_finds_the_store_in_the_former_working_directory(start, tmp_path):
+    folder = start("lib/data").folder
+    assert start(f"data --link {tmp_path}/lib/.server").folder == folder
+
+
+def test_folder_that_is_a_mount_of_its_own_is_not_marked(tmp_path, monkeypatch):
+    folders = [tmp_path / "mounted", tmp_path / "plain"]
+    for folder in folders:
+        folder.mkdir()
+    monkeypatch.setattr(Path, "is_mount", lambda path: path.name == "mounted")
+    provisioning._mark_folders(folders)
+    assert [path.parent.name for path in tmp_path.glob("*/.dwd-bucket")] == ["plain"]
+
+
+def test_root_key_that_release_1_5_set_during_a_rollback_counts_as_the_last(tmp_path):
+    (tmp_path / GIVEN_KEY_DIGEST).write_text(given_key._compute_digest("c", AccessKey(id="root", secret="first")))
+    (tmp_path / OPERATOR).mkdir()
+    (tmp_path / OPERATOR / "s3.json").write_text('{"access_key": "root", "secret_key": "second"}')
+    expected = given_key._compute_digest("c", AccessKey(id="root", secret="second"))
+    assert given_key._read_last_digest("c", tmp_path) == expected
 
 
 def test_existing_store_never_becomes_a_stand_in(start, tmp_path):
