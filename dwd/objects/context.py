@@ -11,6 +11,7 @@ from functools import partial
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
+from dwd.base.header_format import EDITS_SEARCH_BYTES
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.notifications import KIND, RequestOrigin
 from dwd.base.policy import Policy
@@ -44,6 +45,7 @@ from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
 from dwd.objects.class_retention import extend_retention, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.content_validator import ContentValidator
+from dwd.objects.core.edits import has_client_tags
 from dwd.objects.core.headers import DEFAULT, decode_headers, decode_if_extended, decode_import_origin
 from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import choose_version_lock, decode_rule
@@ -300,6 +302,7 @@ def object_info(
         version=version_id(row),
         lock=row.lock,
         replication=replication,
+        has_client_tags=headers is None and EDITS_SEARCH_BYTES in row.headers and has_client_tags(row.headers),
     )
 
 

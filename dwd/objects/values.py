@@ -178,6 +178,8 @@ class ObjectInfo:
     """Whether the key already had an object. Only `put` sets it."""
     replication: ReplicationStatus | None = None
     """The replication status. `head` and `open` set it if the bucket has an explicit list of regions."""
+    has_client_tags: bool = False
+    """Whether a client was the last to edit the tags. `head` sets it."""
 
 
 @fast_dataclass

@@ -199,7 +199,7 @@ def test_applications_switch_to_the_target_and_return_and_one_command_decides_th
         start_mirror(node, target)
         parameters = (f"job={target.job}", f"keys={node.s3_settings()['access_key']}", "approvals=0", "--yes")
         switched = node.dwctl("runbook", "run", "mirror-switch", *parameters).good()
-        assert "no write is lost" in switched.out
+        assert " s may be lost" in switched.out
         with pytest.raises(here.exceptions.ClientError):
             here.put_object(Bucket="data", Key="late", Body=b"")
         for key in ("new", "overwritten"):

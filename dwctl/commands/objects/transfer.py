@@ -169,8 +169,11 @@ def resolve(
     if info.kind != "bucket.mirror" or info.over:
         raise InvalidArgument("transfer.arguments", f"job {job} is no active mirror", hint="see `dwctl bucket mirrors`")
     if keep is Side.SOURCE:
+        is_emptied = "the source is empty" in info.blocker
+        arguments = drop_empty(**arguments | {"empties": "yes" if is_emptied else ""})
+        action = "Delete all objects in" if is_emptied else "Overwrite what others wrote, and carry out deletions, in"
         _ = client.ask(client.jobs.PlanJob, client.jobs_pb.PlanJobRequest(kind=info.kind, arguments=arguments))
-        confirm(f"Overwrite what others wrote to the target of {job}?", yes=yes, name=job)
+        confirm(f"{action} the target of {job}?", yes=yes, name=job)
         _ = client.change(client.jobs.SetJob, client.jobs_pb.SetJobRequest(job=job, action="JOB_ACTION_CANCEL"))
         _ = follow_job(client, Output(as_json=True), job)
         run_job(client, sink, info.kind, arguments, JobOptions(yes=True, wait=False))

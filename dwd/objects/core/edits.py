@@ -14,7 +14,7 @@ from dwd.base.header_format import EDITS, EDITS_SEARCH_BYTES, decode_header_part
 from dwd.base.ids import Stamp, stamp_from_unix_ms
 from dwd.base.units import KIB
 from dwd.base.versions import Lock
-from dwd.base.writers import UNKNOWN, Writer, add_writer, read_writer
+from dwd.base.writers import CLUSTER, UNKNOWN, Writer, add_writer, read_writer
 
 EDITS_MAX, BYTES_MAX = 8, 4 * KIB
 """Beyond these limits, the oldest edits keep only their last time, and their writer if they had only one."""
@@ -55,6 +55,12 @@ def record_edit(old: bytes, new: bytes, writer: Writer, unix_ms: int) -> bytes:
 
 def record_lock_edit(headers: bytes, before: Lock, writer: Writer, unix_ms: int) -> bytes:
     return _encode(headers, [*_decode(headers), _Edit(unix_ms, *writer[:2], LOCK, _format_lock(before))], {})
+
+
+def has_client_tags(headers: bytes) -> bool:
+    """Returns whether the last edit of the tags may be a client's, and not that of a job such as an import."""
+    writers = [edit.writer for edit in _decode(headers) if edit.name in {"tags", _JOINED}]
+    return bool(writers) and writers[-1] != CLUSTER
 
 
 def keep_edits(old: bytes, new: bytes) -> bytes:

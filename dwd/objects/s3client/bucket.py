@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import aiohttp
 
-from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.numbers import parse_number
 from dwd.objects.core.checksums import composite_etag
 from dwd.objects.core.ranges import ByteRange
@@ -168,7 +168,11 @@ class HttpBucket:
             response = await self._open_as_stored(request)
         response.close()
         headers = lowercase_headers(response.headers)
-        return await self._fetch_tags(parse_remote_object(key, headers), headers)
+        info = parse_remote_object(key, headers)
+        try:
+            return await self._fetch_tags(info, headers)
+        except PermissionDenied:
+            return replace(info, has_unread_tags=True)
 
     async def has_key(self, key: str) -> bool:
         """Returns whether the object exists. This takes one request, whereas `find` takes two for a missing object."""
@@ -308,6 +312,10 @@ class HttpBucket:
     async def keeps_tags(self, key: str) -> bool:
         return Feature.TAGS in await self.probe_features(key)
 
+    async def read_tags(self, key: str) -> Mapping[str, str]:
+        answer = await self.executor.ask(Request(method="GET", key=key, query=(("tagging", ""),)))
+        return await run_in_steps(answers.read_tags(answer.document))
+
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
         removal = Request(method="DELETE", key=key, query=(("tagging", ""),))
         request = build_xml_request("PUT", key, "tagging", answers.encode_tagging(tags)) if tags else removal
@@ -430,9 +438,7 @@ class HttpBucket:
         """Adds the object's tags. This takes another request, because the response headers give only their count."""
         if not has_tags(headers):
             return info
-        answer = await self.executor.ask(Request(method="GET", key=info.key, query=(("tagging", ""),)))
-        tags = await run_in_steps(answers.read_tags(answer.document))
-        return replace(info, headers=replace(info.headers, tags=tags))
+        return replace(info, headers=replace(info.headers, tags=await self.read_tags(info.key)))
 
     async def _get(self, key: str, etag: str, wanted: ByteRange | None) -> aiohttp.ClientResponse:
         headers = {**_WITH_CHECKSUM, **build_if_match(etag)}

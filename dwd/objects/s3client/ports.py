@@ -32,6 +32,10 @@ class RemoteObject:
     etag_is_digest: bool = True
     """Whether the ETag is the data's MD5. It is not for multipart, SSE-C and SSE-KMS objects."""
     is_encrypted: bool = field(default=False, compare=False)
+    has_unread_tags: bool = False
+    """Whether it has tags that the credentials may not read."""
+    has_client_tags: bool = False
+    """Whether a client was the last to edit its tags. Only this cluster records that."""
 
 
 @frozen
@@ -125,6 +129,10 @@ class RemoteBucket(Protocol):
 
     async def keeps_tags(self, key: str) -> bool:
         """Returns whether the server stores tags. If not, uploads leave them out. It may test that next to `key`."""
+        ...
+
+    async def read_tags(self, key: str) -> Mapping[str, str]:
+        """Returns the object's tags. `find` omits them if the server does not mention them in a HEAD response."""
         ...
 
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:

@@ -108,15 +108,17 @@ class _Probe:
 
     async def _keeps_tags(self) -> bool:
         """Writes a tag and reads it back. Backblaze B2 and Cloudflare R2 refuse tags, and Garage drops them."""
+        outcome = None
         try:
-            if await self._try_request(_build_put(self._key, {"x-amz-tagging": "dwd=probe"})) is _Outcome.UNSUPPORTED:
+            outcome = await self._try_request(_build_put(self._key, {"x-amz-tagging": "dwd=probe"}))
+            if outcome is _Outcome.UNSUPPORTED:
                 return False
             answer = await self._executor.ask(Request(method="GET", key=self._key, query=(("tagging", ""),)))
             tags = await run_in_steps(read_tags(answer.document))
         except DwError as error:
             if error.retryable:
                 raise
-            return False
+            return outcome is _Outcome.DONE and error.code == "remote.denied"  # it may write tags, but not read them
         return "dwd" in tags
 
     async def _checks_md5(self) -> bool:

@@ -160,6 +160,9 @@ class PrefixView:
     async def keeps_tags(self, key: str) -> bool:
         return await self._whole.keeps_tags(self._root + key)
 
+    async def read_tags(self, key: str) -> Mapping[str, str]:
+        return await self._whole.read_tags(self._root + key)
+
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
         await self._whole.set_tags(self._root + key, tags)
 

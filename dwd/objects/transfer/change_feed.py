@@ -3,7 +3,8 @@
 Invariant: the shards that replace split or merged ones keep their rows' log indexes, and continue above them. So a new
 shard is read from the lowest position of those that are gone. That may repeat keys, but skips none.
 
-Hazard: a merged shard can drop an old deletion without meta.feed_truncated. A mirror's next check finds it.
+Hazard: a merged shard can drop an old deletion without meta.feed_truncated. So a reader must assume a gap if a shard is
+gone, and its positions are older than TRUSTED_MS.
 """
 
 from __future__ import annotations
@@ -19,10 +20,13 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import SetCursor
 from dwd.meta.core.shard.cursors import NO_BUCKET
 from dwd.meta.core.shard.queries import ChangesPage
+from dwd.meta.workers.upkeep import UpkeepOptions
 from dwd.objects.s3client.core.features import is_probe
 
 PAGE_CHANGES = 1_000
 TRUNCATED = "meta.feed_truncated"
+TRUSTED_MS = int(UpkeepOptions().tombstone_hours * 3_600_000 / 2)
+"""Half the lifetime of a deletion in the feed. The rest is left for catching up."""
 Positions = Mapping[int, int]
 """The log index up to which each shard's feed was read, by group."""
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
-from dwd.base.errors import DwError, InvalidArgument
+from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 from dwd.meta.jobs.core.retries import is_outage
@@ -28,7 +28,7 @@ from dwd.objects.transfer.core.comparison import (
 )
 from dwd.objects.transfer.core.differences import Difference, DifferenceKind
 from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
-from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
+from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
 
 PAGE_DIFFERENCES_MAX = 2_000
@@ -161,7 +161,9 @@ class ObjectComparison:
 
         await for_each_concurrent(unclear, judge, at_once=ASKED_AT_ONCE)
         found = (judged[number] for number in sorted(judged))
-        return [one for one in found if one and (self._deletes or one.kind is not DifferenceKind.EXTRA)]
+        return [
+            one for one in found if one and (self._deletes or one.is_unsure or one.kind is not DifferenceKind.EXTRA)
+        ]
 
     def _suspect(self, source: RemoteObject | None, target: RemoteObject) -> Mismatch | None:
         """Returns None if the listings prove enough."""
@@ -197,7 +199,8 @@ class ObjectComparison:
                 is_adopted = foreign and self._adopts and self._scrutinize(source, target) is Scrutiny.METADATA
                 return mismatch if is_adopted else None
             mismatch = described
-        if not self._replaces_newer and is_newer(target, source):
+        is_edited = mismatch.tags is not None and target.has_client_tags
+        if not self._replaces_newer and (is_edited or is_newer(target, source)):
             return replace(mismatch, kind=DifferenceKind.NEWER)
         return replace(mismatch, kind=await self._allow_for_import(foreign, mismatch, target)) if foreign else mismatch
 
@@ -212,9 +215,14 @@ class ObjectComparison:
             return replace(mismatch, reason="it has changed since it was listed")
         if not has_same_headers(original.headers, copy.headers):
             return replace(mismatch, reason="it has other headers")
-        if self._compares_tags and original.headers.tags != copy.headers.tags:
-            return replace(mismatch, reason="it has other tags", tags=original.headers.tags)
-        return None
+        if not self._compares_tags:
+            return None
+        tags = await confirm_tags(self._source, original, copy.headers.tags)
+        try:
+            is_same = tags == await confirm_tags(self._target, copy, tags)
+        except PermissionDenied:  # they can still be written
+            return replace(mismatch, reason="the tags of its copy cannot be read", tags=tags)
+        return None if is_same else replace(mismatch, reason="it has other tags", tags=tags)
 
     async def _allow_for_import(self, kind: DifferenceKind, mismatch: Mismatch, target: RemoteObject) -> DifferenceKind:
         """Corrects the kind of a foreign write if the source's object was itself brought back from the target."""

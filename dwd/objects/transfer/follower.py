@@ -21,7 +21,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.transfer.bucket_pair import BucketOpener
-from dwd.objects.transfer.change_feed import TRUNCATED, ChangeFeed
+from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed
 from dwd.objects.transfer.core.backlog import Backlog, Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.progress import SweepProgress, decode_status, encode_status
@@ -46,6 +46,8 @@ RECHECK_MS_MIN, RECHECK_FACTOR = 3_600_000, 10
 THOROUGH_MS = 7 * DAY_SECONDS * 1_000
 """How often a mirror into this cluster compares all tags. No listing shows that they have changed."""
 KEYS_NAMED = 3
+MASS_OBJECTS_MIN = 100
+"""In a smaller source, only the deletion of the last objects is held back."""
 
 
 class Follower:
@@ -71,6 +73,8 @@ class Follower:
         """The listed keys of the backlog that the running check has confirmed."""
         self._saved_ms = self._reported_ms = self._retry_ms = 0
         self._retry_seconds = 0.0
+        self._read_ms = self._status.in_step_ms
+        """A time up to which the feed was read."""
 
     async def check_soon(self) -> None:
         """Requests a check of all keys. A running check has passed some already, so another one follows it."""
@@ -115,6 +119,15 @@ class Follower:
         elif self._state.is_thorough:
             self._state = replace(self._state, has_gap=True)
 
+    def count_objects(self, change: int) -> None:
+        if self._spec.outward and self._spec.deletes:
+            objects = max(0, self._state.objects + change)
+            self._state = replace(self._state, objects=objects, objects_peak=max(objects, self._state.objects_peak))
+
+    def has_lost_most(self, deletions: int) -> bool:
+        peak = self._state.objects_peak
+        return peak >= MASS_OBJECTS_MIN and 2 * (self._state.objects - deletions) < peak
+
     def encode_cursor(self, tally: SweepProgress) -> bytes:
         return encode_status(replace(self._status, tally=tally))
 
@@ -126,6 +139,7 @@ class Follower:
         """Starts at the feed's end if there are no positions, or if a shard has been recovered to an earlier state."""
         end, known = await feed.find_end(), self._state.positions
         if not known or any(index < known.get(group, 0) for group, index in end.items()):
+            self.count_objects(0 if known else self._status.tally.objects)  # as release 1.5 last counted them
             self._state = replace(self._state, positions=dict(end), has_gap=True)
             self._request_check()
 
@@ -136,7 +150,7 @@ class Follower:
         """Copies the changed keys, and retries the failed ones. `sweep` is that of the running check, if any."""
         if self._feed is None:
             return
-        had_foreign = bool(self._backlog.list_keys(Cause.FOREIGN))
+        had_foreign, had_failed = (bool(self._backlog.list_keys(cause)) for cause in (Cause.FOREIGN, Cause.FAILED))
         if self._now() >= self._retry_ms and (failed := self._backlog.list_keys(Cause.FAILED)):
             self._retry_seconds = backoff.double_pause(self._retry_seconds, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
             await self._sync_keys(failed, sweep)
@@ -144,6 +158,8 @@ class Follower:
         caught_up_ms = await self._read_feed(self._feed, sweep)
         if not self._backlog.list_keys(Cause.FAILED):
             self._retry_seconds, self._retry_ms = 0.0, self._now() + int(RETRY_SECONDS_MIN * 1_000)
+            if had_failed and self.has_lost_most(0):
+                self._request_check()  # the deleted objects are back, and must be counted
         if had_foreign and not self._backlog.list_keys(Cause.FOREIGN):
             self._request_check()  # it finds what was not listed, and refills what was deleted
         await self._save()
@@ -163,8 +179,12 @@ class Follower:
                 self._request_check()
                 return 0
             await self._sync_keys(changed.keys, sweep)
+            if self._state.positions.keys() - changed.positions.keys() and asked_ms - self._read_ms > TRUSTED_MS:
+                self._state = replace(self._state, has_gap=True)
+                self._request_check()
             self._state = replace(self._state, positions=dict(changed.positions))
             if not changed.has_more:
+                self._read_ms = asked_ms
                 return asked_ms
         return 0
 
@@ -219,21 +239,35 @@ class Follower:
         await self._job.report(cursor=encode_status(self._status), flush=True)  # before the record speaks of this check
         await self._save(at_once=True)
         if not self._spec.versions:
-            arguments = dict(self._job.arguments)
-            await self._records.update_history(
-                self._spec, lambda old: replace(old, arguments=arguments), self._job.fence
-            )
+            marked_ms = self._state.began_remote_ms if self._spec.outward else now_ms
+
+            def note_check(old: TargetHistory) -> TargetHistory:
+                if old.has_unmarked_copies and not old.unmarked_until_ms and self._records.marks_all_copies():
+                    old = replace(old, unmarked_until_ms=marked_ms)
+                return replace(old, arguments=dict(self._job.arguments))
+
+            await self._records.update_history(self._spec, note_check, self._job.fence)
 
     async def _sweep_objects(self, *, refills: bool) -> None:
         sweep = await self._create_sweep()
         sweep.refills = refills
-        _ = await sweep.run()
+        counted_objects = (await sweep.run()).objects
+        self.count_objects(counted_objects - self._state.objects)
+        if self._spec.deletes:
+            await sweep.prune()
         await self._sync_keys(self._backlog.listed.keys() - self._seen, sweep, refills=refills)
         self._status = replace(self._status, tally=sweep.tally)
 
     async def _sweep_versions(self) -> None:
         _ = await self._open_sides()  # raises if the target overlaps that of another job
-        options = VersionOptions(prefix=self._spec.between.prefix, replaces_newer=True, deletes=self._spec.deletes)
+        row = self._records.find_live_job(self._job.id)
+        options = VersionOptions(
+            prefix=self._spec.between.prefix,
+            replaces_newer=True,
+            deletes=self._spec.deletes,
+            started=row.created if row else 0,
+            empties=self._may_empty(),
+        )
         sides = await self._places.open_versions(self._spec.between)
         tally = await VersionSweep(
             self._job, sides, self._status.tally, options, rate=self._rate, cursor=self.encode_cursor, is_mirror=True
@@ -255,6 +289,7 @@ class Follower:
             remote_ms=state.remote_ms if backlog.unlisted.total() else state.began_remote_ms,
             checked_ms=status.began_ms,
             recounted={},
+            objects_peak=state.objects_peak if self.has_lost_most(0) and backlog.count(*Cause) else state.objects,
         )
         if not (self._spec.versions or backlog.count(Cause.FOREIGN)):
             await self._records.update_history(self._spec, TargetHistory.without_doubts, self._job.fence)
@@ -264,8 +299,11 @@ class Follower:
         self._status = replace(status, in_step_ms=in_step_ms, next_ms=max(now_ms + 1, next_ms))
 
     async def _create_sweep(self) -> MirrorSweep:
-        sides = await self._open_sides()
-        return MirrorSweep(self._job, sides, self._status.tally, self._spec, ledger=self, rate=self._rate)
+        sides, spec = await self._open_sides(), replace(self._spec, empties=self._may_empty())
+        return MirrorSweep(self._job, sides, self._status.tally, spec, ledger=self, rate=self._rate)
+
+    def _may_empty(self) -> bool:
+        return self._spec.empties and not self._state.checked_ms
 
     async def _save(self, *, at_once: bool = False) -> None:
         """Saves the state if the backlog has changed, and otherwise from time to time."""
@@ -284,8 +322,10 @@ class Follower:
             foreign_keys=tuple(backlog.list_keys(Cause.FOREIGN)[:KEYS_NAMED]),
             overlap="",
         )
-        is_urgent = at_once or replace(state, positions=self._saved.positions) != self._saved
-        if state != self._saved and (is_urgent or self._now() - self._saved_ms >= SAVE_MS):
+        saved = self._saved
+        unhurried = replace(state, positions=saved.positions, objects=saved.objects, objects_peak=saved.objects_peak)
+        is_urgent = at_once or unhurried != saved
+        if state != saved and (is_urgent or self._now() - self._saved_ms >= SAVE_MS):
             await self._records.save_findings(state, self._job.fence)
             self._saved, self._saved_ms = state, self._now()
 

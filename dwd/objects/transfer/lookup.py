@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from itertools import pairwise
 
 from dwd.base.errors import DwError
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.features import is_probe
+from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -58,6 +59,18 @@ async def find_counterparts(
     unsure = [entry.key for entry in wanted if entry.key not in matched and not _is_between(after, entry.key, covered)]
     await for_each_concurrent(unsure, look_up, at_once=ASKED_AT_ONCE)
     return matched
+
+
+async def confirm_tags(bucket: RemoteBucket, found: RemoteObject, other: Mapping[str, str]) -> Mapping[str, str]:
+    """Returns the tags of an object whose counterpart has the tags `other`. Some servers omit tags from HEAD."""
+    if not found.has_unread_tags and (found.headers.tags or not other):
+        return found.headers.tags
+    try:
+        return await bucket.read_tags(found.key)
+    except DwError as error:
+        if not is_unsupported(error):
+            raise
+        return {}
 
 
 async def _merge_listing(

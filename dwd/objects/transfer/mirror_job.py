@@ -72,6 +72,8 @@ class MirrorKind:
         _ = await read_first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
         warnings = await self._guard.check(spec) if self._guard else ()
         await self._check_tags(spec, source, target)
+        if spec.empties:
+            self._records.require_gate("a mirror that empties its target", gates.REMOTE_OPTIONS)
         if spec.versions:
             count = await count_versions(*await self._places.open_versions(spec.between), spec.between.prefix)
         else:

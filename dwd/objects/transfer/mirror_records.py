@@ -7,6 +7,7 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import field, replace
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name
@@ -56,6 +57,9 @@ class Findings:
     began_remote_ms: int = 0
     remote_ms: int = 0
     """The remote's time when the running check began, and when the last one began that left no key unlisted."""
+    objects: int = 0
+    objects_peak: int = 0
+    """An estimate of the objects in an outward mirror's source, and its highest value since the last check."""
 
 
 class MirrorRecords:
@@ -75,6 +79,10 @@ class MirrorRecords:
         if self._meta.version(CONTROL_GROUP) < gate:
             raise version_needed_error(what, gate)
 
+    def marks_all_copies(self) -> bool:
+        """Returns whether no node of release 1.5, which marks only outward copies, can run a mirror any longer."""
+        return self._meta.version(CONTROL_GROUP) >= gates.REMOTE_OPTIONS
+
     def find_live_job(self, job: int) -> JobRow | None:
         return next((row for row in self._meta.view.live_jobs() if row.job == job and row.kind == NAME), None)
 
@@ -91,7 +99,8 @@ class MirrorRecords:
     async def accept_target(self, spec: MirrorSpec, job: JobId, target: RemoteBucket) -> TargetHistory:
         """Lets a new mirror replace what the target holds now. An existing history is kept."""
         accepted_ms = await target.mark_time(spec.between.prefix)
-        new = TargetHistory(job=job, accepted_ms=accepted_ms, has_unmarked_copies=not spec.outward)
+        is_unmarked = not (spec.outward or self.marks_all_copies())
+        new = TargetHistory(job=job, accepted_ms=accepted_ms, has_unmarked_copies=is_unmarked)
         return await self._histories.update(name_history(spec), lambda stored: stored or new)
 
     async def take_up(self, spec: MirrorSpec, job: RunningJob, target: RemoteBucket) -> None:

@@ -26,11 +26,13 @@ class MirrorSpec:
     versions: bool = False
     tags: bool = True
     """Whether the copies must have their source's tags."""
+    empties: bool = False
+    """Whether the first check deletes although the source is empty."""
 
 
 def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
     """Parses a mirror's arguments. Raises InvalidArgument."""
-    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete", "versions", "no_tags"}))
+    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete", "versions", "no_tags", "empties"}))
     every = parse_number(arguments.get("every", ""))
     if every is None or not EVERY_SECONDS_MIN <= every <= EVERY_SECONDS_MAX:
         message = f"the mirror interval must be {EVERY_SECONDS_MIN} to {EVERY_SECONDS_MAX} s"
@@ -45,7 +47,13 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
         raise InvalidArgument("transfer.arguments", message, hint="omit `--versions`")
     if not (outward or tags):
         raise InvalidArgument("transfer.arguments", "this cluster keeps all tags", hint="omit `--no-tags`")
-    deletes = read_flag(arguments, "delete")
+    deletes, empties = read_flag(arguments, "delete"), read_flag(arguments, "empties")
     return MirrorSpec(
-        between=between, outward=outward, every_seconds=every, deletes=deletes, versions=versions, tags=tags
+        between=between,
+        outward=outward,
+        every_seconds=every,
+        deletes=deletes,
+        versions=versions,
+        tags=tags,
+        empties=empties,
     )

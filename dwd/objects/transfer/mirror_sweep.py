@@ -4,7 +4,7 @@ Invariants:
 * What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
 * A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
   it was judged, as far as the server can check that.
-* A sweep deletes nothing while the source is empty, since that is usually a mistake.
+* Nothing is deleted while the source is empty or has lost most of its objects, since that is usually a mistake.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from dwd.base.errors import DwError
+from dwd.base.ids import job_name
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -31,6 +32,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 DELETED_AT_ONCE = 1_000
+LOST_MOST = "the source has lost most of its objects"
 
 
 class Ledger(Protocol):
@@ -45,6 +47,14 @@ class Ledger(Protocol):
     def choose_scrutiny(self, source: RemoteObject, target: RemoteObject) -> Scrutiny: ...
 
     def add_pending(self, key: str, cause: Cause, why: str = "") -> None: ...
+
+    def count_objects(self, change: int) -> None:
+        """Records that the source has gained or lost objects."""
+        ...
+
+    def has_lost_most(self, deletions: int) -> bool:
+        """Returns whether the source has lost most of its objects, also counting these uncounted deletions."""
+        ...
 
     def encode_cursor(self, tally: SweepProgress) -> bytes: ...
 
@@ -82,15 +92,8 @@ class MirrorSweep(Sweep):
         )
         self._spec, self._ledger = spec, ledger
 
-    async def run(self) -> SweepProgress:
-        """Sweeps the source, and then the target if the mirror deletes. Raises SafetyRefused transfer.empty_source."""
-        _ = await super().run()
-        if self._spec.deletes:
-            await self.prune()
-        return self.tally
-
     async def prune(self) -> None:
-        """Deletes the target's objects that the source lacks."""
+        """Deletes the target's objects that the source lacks. Raises SafetyRefused transfer.empty_source."""
         after, guard, prefix = "", LoopGuard(), self._prefix
         while page := await read_first_page(self._target, prefix=prefix, after=after):
             guard.advance(page[-1].key)
@@ -117,7 +120,16 @@ class MirrorSweep(Sweep):
         own = await self._select_own(pairs, refills=refills, are_listed=False)
         await self._announce_copies(own)
         sent, _, failures = await self._copy_all([item for item in own if item.source is not None])
-        failures += await self._delete([item for item in own if item.source is None])
+        self._ledger.count_objects(len({item.key for item in own if item.target is None} & {one.key for one in sent}))
+        gone, deleted = [item for item in own if item.source is None], self.tally.deleted
+        if gone and await self._must_keep_last_copies():
+            failures += self._hold_back(gone, "the source is empty")
+        elif gone and self._ledger.has_lost_most(len(gone)):
+            failures += self._hold_back(gone, LOST_MOST)
+            self._ledger.count_objects(-len(gone))  # so that smaller batches are held back too
+        else:
+            failures += await self._delete(gone)
+            self._ledger.count_objects(deleted - self.tally.deleted)
         for failure in failures:
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
         self._count_copies(sent)
@@ -178,11 +190,18 @@ class MirrorSweep(Sweep):
 
         await for_each_concurrent(unlisted, check_absent, at_once=ASKED_AT_ONCE)
         own = await self._select_own([(None, entry) for entry in gone], refills=False)
-        if own and not await read_first_page(self._source, prefix=self._prefix, after=""):
+        if own and await self._must_keep_last_copies():
             raise empty_source_error()
-        failures += await self._delete(own)
+        failures += self._hold_back(own, LOST_MOST) if self._ledger.has_lost_most(0) else await self._delete(own)
         self.tally = self.tally.with_failures(failures)
         await self._finish_page(failures)
+
+    async def _must_keep_last_copies(self) -> bool:
+        return not (self._spec.empties or await read_first_page(self._source, prefix=self._prefix, after=""))
+
+    def _hold_back(self, extra: Sequence[Mismatch], cause: str) -> list[FailedObject]:
+        why = f"not deleted, as {cause}; confirm with `dwctl bucket resolve {job_name(self._job.id)} --keep source`"
+        return [FailedObject(key=item.key, why=why) for item in extra]
 
     async def _delete(self, extra: Sequence[Mismatch]) -> list[FailedObject]:
         objects = [item.target for item in extra if item.target and not item.is_unsure]

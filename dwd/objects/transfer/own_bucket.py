@@ -118,6 +118,10 @@ class OwnBucket:
         del key
         return True
 
+    async def read_tags(self, key: str) -> Mapping[str, str]:
+        with _translate_errors():
+            return (await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline())).headers.tags
+
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
         with _translate_errors():
             _ = await self._objects.describe(
@@ -203,6 +207,7 @@ def to_remote_object(info: ObjectInfo) -> RemoteObject:
         headers=info.headers,
         checksum=full_checksum,
         is_encrypted=info.encryption.mode is not EncryptionMode.NONE,
+        has_client_tags=info.has_client_tags,
     )
 
 

@@ -393,5 +393,5 @@ def empty_source_error() -> SafetyRefused:
     return SafetyRefused(
         "transfer.empty_source",
         "the source is empty, so nothing is deleted from the target",
-        hint="if this is intended, stop the bucket mirror and empty the bucket manually",
+        hint="if this is intended, run `dwctl bucket resolve JOB --keep source` for a mirror, or empty the target",
     )

@@ -19,6 +19,7 @@ from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_
 from dwd.objects.transfer.differences import Position
 from dwd.objects.transfer.hidden_keys import find_hidden_keys
 from dwd.objects.transfer.histories import read_key_histories, read_next_keys
+from dwd.objects.transfer.lookup import confirm_tags
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
 from dwd.objects.transfer.version_sweep import (
     TOO_MANY_VERSIONS,
@@ -69,15 +70,17 @@ class VersionComparison:
 
     async def _find_other_metadata(self, version: ListedVersion, row: ObjectRow) -> str:
         """Returns why a copy's tags or lock do not match the source, or an empty string."""
+        bucket, own_tags = self._remote.bucket_at_version(version), decode_if_extended(row.headers).tags
         try:
-            source = await self._remote.bucket_at_version(version).find(version.key)
+            source = await bucket.find(version.key)
+            tags = await confirm_tags(bucket, source, own_tags) if source else {}
         except DwError as error:
             if is_outage(error):
                 raise
             return f"it was copied, but its tags and lock cannot be compared: {error.message}"
         if source is None:
             return "it was copied, but the server no longer returns it"
-        if decode_if_extended(row.headers).tags != source.headers.tags:
+        if own_tags != tags:
             return "it has other tags here than in the source"
         return "it has another lock here than in the source" if (source.headers.lock or UNLOCKED) != row.lock else ""
 

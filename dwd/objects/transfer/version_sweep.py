@@ -24,6 +24,7 @@ from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.context import object_info
+from dwd.objects.core.edits import has_client_tags
 from dwd.objects.core.headers import decode_if_extended, decode_import_origin
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.paging import LoopGuard
@@ -35,6 +36,7 @@ from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepPr
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.hidden_keys import find_hidden_keys
 from dwd.objects.transfer.histories import read_key_histories, read_key_history, read_next_keys
+from dwd.objects.transfer.lookup import confirm_tags
 from dwd.objects.transfer.own_bucket import to_remote_object
 from dwd.objects.transfer.own_versions import OwnVersions, local_version_id
 from dwd.objects.transfer.sweep import SMALL_BYTES_MAX, Sweep, empty_source_error
@@ -65,6 +67,10 @@ class VersionOptions:
 
     If so, a copy fails instead of replacing or hiding an object or tags that a client wrote.
     """
+    started: int | None = None
+    """The timestamp of a mirror's start. What clients write later is never replaced."""
+    empties: bool = False
+    """Whether versions are deleted although the source is empty."""
 
 
 class VersionSweep(Sweep):
@@ -179,6 +185,8 @@ class VersionSweep(Sweep):
         """Returns whether a client has written a newer null version that must not be replaced."""
         if (row := copy.there) is None or not is_client_write(row) or self._is_final:
             return False
+        if self._options.started is not None and row.modified > self._options.started:
+            return True
         return is_newer_than_source(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _reject_conflicts(
@@ -248,23 +256,24 @@ class VersionSweep(Sweep):
             raise Conflict("transfer.listed_only", "it is listed, but the server does not return it")
 
     async def _update_metadata(self, copy: VersionCopy) -> bool:
-        row, source = copy.there, await self._remote.bucket_at_version(copy.source).find(copy.source.key)
+        bucket = self._remote.bucket_at_version(copy.source)
+        row, source = copy.there, await bucket.find(copy.source.key)
         if row is None or source is None:
             await self._require_unlisted_at_source(copy.source)
             return True
-        lock, has_other_tags = (
-            source.headers.lock or UNLOCKED,
-            decode_if_extended(row.headers).tags != source.headers.tags,
-        )
-        if has_other_tags and not self._options.in_use:
-            await self._own.set_tags(row, source.headers.tags)
+        lock, own_tags = source.headers.lock or UNLOCKED, decode_if_extended(row.headers).tags
+        tags = await confirm_tags(bucket, source, own_tags)
+        has_other_tags = tags != own_tags
+        keeps_tags = self._options.in_use or (not self._replaces_newer and has_client_tags(row.headers))
+        if has_other_tags and not keeps_tags:
+            await self._own.set_tags(row, tags)
         retention = replace(lock, hold=False)
         is_retained_alike = retention == replace(row.lock, hold=False)
         if not is_retained_alike or lock.hold > row.lock.hold:
             await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or None)
         if row.lock.hold and not lock.hold:
             raise Conflict("transfer.legal_hold", "it has a legal hold here, but not in the source")
-        if has_other_tags and self._options.in_use:
+        if has_other_tags and keeps_tags:
             raise Conflict("transfer.other_tags", "it has other tags here than in the source")
         return has_other_tags or lock != row.lock
 
@@ -280,7 +289,7 @@ class VersionSweep(Sweep):
             gone = [rows for key in whole if (rows := find_deleted_at_source(source[key], page[key]))]
             if keeps_last_copies:
                 gone = [rows for rows in gone if not _lacks_latest(source[rows[0].key], page[rows[0].key])]
-            if gone and not await read_next_keys(self._remote, prefix=prefix, after=""):
+            if gone and not self._options.empties and not await read_next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source_error()
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if is_client_write(row))

@@ -37,7 +37,7 @@ class RecordMeta:
 
     def __init__(self):
         self.rows, self.live, self.view = {}, [], self
-        self.state, self.active_version = JobState.RUNNING, 23
+        self.state, self.active_version, self.created = JobState.RUNNING, 23, 0
 
     async def control(self, command, *, deadline, fence=None):
         existed = self.rows.pop(command.path, None) is not None
@@ -54,7 +54,12 @@ class RecordMeta:
     def live_jobs(self):
         return [
             SimpleNamespace(
-                job=job.id, kind=NAME, cursor=job.cursor, state=self.state, arguments=arguments_of(job.arguments)
+                job=job.id,
+                kind=NAME,
+                created=self.created,
+                cursor=job.cursor,
+                state=self.state,
+                arguments=arguments_of(job.arguments),
             )
             for job in self.live
         ]
@@ -72,6 +77,7 @@ async def prune(source, target):
     arguments = {**PAIR, "every": "10", "delete": "yes"}
     history = TargetHistory(accepted_ms=2**62)
     ledger = Mock(load_history=AsyncMock(return_value=history), finish_page=AsyncMock(), encode_cursor=lambda _: b"")
+    ledger.has_lost_most.return_value = False
     job = SoloJob(JobPlan(steps=("follow",)), arguments)
     sweep = MirrorSweep(job, (source, target), SweepProgress(), read_spec(arguments), ledger=ledger, rate=None)
     await sweep.prune()

@@ -43,17 +43,20 @@ steps:
           result.mirrors.exists(m, m.job == params.job && m.health == 'in sync' && m.lag_seconds < 10.0
           && int(m.checked_unix_ms) > int(steps.paused))
         timeout: 6h
-  - id: rpo
-    title: Read the recovery point
-    check: Remotes/ListMirrors
-    keep: >-
-      !params.accept_lag ? 'no write is lost' : result.mirrors.filter(m, m.job == params.job).map(m,
-      has(m.lag_seconds) ? 'the last ' + string(int(m.lag_seconds) + 1) + ' s may be lost' : 'it was never in sync')[0]
   - id: pause
     title: Pause the mirror
     do: Jobs/SetJob
     with: {job: "${{ params.job }}", action: JOB_ACTION_PAUSE}
-    say: "Give the applications the address and keys of ${{ steps.before }}. RPO: ${{ steps.rpo }}."
+  - id: rpo
+    title: Read the recovery point
+    check: Remotes/ListMirrors
+    keep: >-
+      result.mirrors.filter(m, m.job == params.job).map(m,
+      has(m.lag_seconds) ? 'the last ' + string(int(m.lag_seconds) + 1) + ' s may be lost' : 'it was never in sync')[0]
+    say: >-
+      Give the applications the address and keys of ${{ steps.before }}.
+      RPO: ${{ result.mirrors.filter(m, m.job == params.job).map(m, has(m.lag_seconds)
+      ? 'the last ' + string(int(m.lag_seconds) + 1) + ' s may be lost' : 'it was never in sync')[0] }}.
   - id: tell
     title: Notify the team
     notify: "Applications can now use ${{ steps.before }}. RPO: ${{ steps.rpo }}."

@@ -47,7 +47,9 @@ class TargetHistory:
     in_step_ms: int = 0
     """The source's time at which the mirror was last in sync, or 0. `as_of` sets it."""
     has_unmarked_copies: bool = False
-    """Whether imports or earlier releases, which set no mark, may have made copies after `accepted_ms`."""
+    """Whether earlier releases, which set no mark, may have made copies after `accepted_ms`."""
+    unmarked_until_ms: int = 0
+    """The target's time after which they cannot have, or 0. A later unmarked copy is that of another transfer."""
     is_restored: bool = False
     """Whether the history comes from a backup, and every check since has found foreign writes."""
     deletes: bool = False
@@ -86,7 +88,8 @@ class TargetHistory:
         if (copied_ms := read_mark(target)) is None:
             is_recent = target.modified_unix_ms > self.accepted_ms or self.is_protected(target)
             is_unmarked_copy = MARK not in target.headers.user and bool(read_source_etag(target))
-            is_foreign = is_recent and not (self.has_unmarked_copies and is_unmarked_copy)
+            is_late = 0 < self.unmarked_until_ms < target.modified_unix_ms
+            is_foreign = is_recent and (is_late or not (self.has_unmarked_copies and is_unmarked_copy))
         elif self.is_restored and is_earlier:
             is_foreign = source is not None and copied_ms > source.modified_unix_ms
         else:

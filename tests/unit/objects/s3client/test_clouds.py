@@ -9,11 +9,13 @@ from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.probe import MemoryFeatures
+from dwd.objects.transfer.lookup import confirm_tags
 from dwd.objects.values import ObjectHeaders
 from tests.contract.remote_bucket_contract import Given
-from tests.support.fakes.scripted_server import Scripted, error, scripted
+from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
 
 STORED = Scripted(headers={"etag": f'"{"a" * 32}"', "x-amz-server-side-encryption": "aws:kms"})
+TAGGED = Scripted(headers={**STORED.headers, "last-modified": MODIFIED, "x-amz-tagging-count": "1"})
 DELETED = Scripted(body=b"<DeleteResult></DeleteResult>")
 
 
@@ -51,3 +53,23 @@ async def test_upload_has_tags_only_when_the_server_keeps_them_and_a_kms_etag_is
 
 def test_sovereign_cloud_has_its_own_domain() -> None:
     assert ServerAddress(region="eusc-de-east-1").origin_and_path("")[0] == "https://s3.eusc-de-east-1.amazonaws.eu"
+
+
+async def test_credentials_that_may_write_tags_but_not_read_them_copy_tagged_objects() -> None:
+    denied = error("AccessDenied", status=403)
+    async with scripted([STORED, STORED, STORED, STORED, denied, STORED], store=MemoryFeatures()) as (bucket, seen):
+        assert await bucket.keeps_tags("k")
+    assert "tagging" in seen[4].target
+    async with scripted([TAGGED, denied]) as (bucket, _):
+        assert (await bucket.find("k")).has_unread_tags
+
+
+async def test_tags_are_asked_for_when_only_the_counterpart_shows_some() -> None:
+    tags = Scripted(body=b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>")
+    entry = RemoteObject(key="k", size=1, etag="e", modified_unix_ms=0)
+    async with scripted([tags, error("NotImplemented", status=501)]) as (bucket, _):
+        assert [await confirm_tags(bucket, entry, other) for other in ({}, {"c": "d"}, {"c": "d"})] == [
+            {},
+            {"a": "b"},
+            {},
+        ]

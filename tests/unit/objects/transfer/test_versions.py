@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 from uuid import uuid4
 
 import pytest
@@ -16,6 +17,7 @@ import pytest
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavailable
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.versions import Origin
+from dwd.meta.jobs.kinds import JobPlan
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.answers import ListedVersion
@@ -28,15 +30,16 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.core.progress import SweepProgress
 from dwd.objects.transfer.core.version_plan import VersionCopy, plan_key
 from dwd.objects.transfer.import_job import SWEEPS_MAX, ImportKind, sweep_until_equal
+from dwd.objects.transfer.mirror_records import read_local_findings
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.version_sweep import VersionSweep
 from dwd.runtime.clock import SystemRng
 from tests.contract.remote_bucket_contract import Given
 from tests.support.fakes.iam import Client, World, policy, serving
 from tests.support.fakes.meta_nodes import CLOCK
-from tests.support.fakes.mirror_site import list_all
+from tests.support.fakes.mirror_site import Rested, create_kind, list_all
 from tests.support.fakes.object_node import object_node
-from tests.support.fakes.solo_job import carry_out
+from tests.support.fakes.solo_job import SoloJob, carry_out
 
 ARGUMENTS = {"remote": "r", "there": "old", "here": "new", "versions": "yes"}
 LONG_AGO_MS = 1_600_000_000_000
@@ -429,3 +432,44 @@ def test_versions_of_the_same_second_keep_their_order() -> None:
     listed = [ListedVersion(key="k", version=name, modified_unix_ms=5_000, latest=name == "c") for name in "bca"]
     planned = [(one.source.version, one.origin.stamp - stamp_from_unix_ms(5_000)) for one in plan_key(listed, [])]
     assert planned == [("c", 2), ("b", 1), ("a", 0)]
+
+
+async def create_plain_pair(site: Site) -> dict[str, str]:
+    for bucket in ("far", "near"):
+        await site.s3.call("create_bucket", Bucket=bucket)
+    await site.s3.call("put_object", Bucket="far", Key="k", Body=b"old", Tagging="by=first")
+    return {"remote": "r", "there": "far", "here": "near"}
+
+
+@pytest.mark.parametrize("versions", ["no", "yes"])
+async def test_repeated_import_keeps_and_reports_tags_that_were_edited_here(site: Site, versions: str) -> None:
+    arguments = {**await create_plain_pair(site), "versions": versions, "best_effort": "yes"}
+
+    async def import_after_edit(bucket: str, value: str, **more: str) -> tuple[str, bool]:
+        tagging = {"TagSet": [{"Key": "by", "Value": value}]}
+        await site.s3.call("put_object_tagging", Bucket=bucket, Key="k", Tagging=tagging)
+        result = await site.run(**arguments, **more)
+        return (await site.s3.call("get_object_tagging", Bucket="near", Key="k"))["TagSet"][0]["Value"], "'k'" in result
+
+    await site.run(**arguments)
+    for value in ("second", "third"):
+        assert await import_after_edit("far", value) == (value, False)
+    assert await import_after_edit("near", "client") == ("client", True)
+    assert await import_after_edit("near", "client", replace="all") == ("third", False)
+
+
+async def test_mirror_of_versions_keeps_and_counts_what_clients_wrote_after_its_start(site: Site) -> None:
+    arguments = {**await create_plain_pair(site), "versions": "yes", "every": "600", "delete": "yes"}
+    await site.s3.call("put_object", Bucket="near", Key="k", Body=b"before")
+    await asyncio.sleep(0.01)
+    kind, job = create_kind(site.build_kind()._places), SoloJob(JobPlan(steps=("follow",)), arguments)
+    meta = kind._records._meta
+    meta.live, meta.created, job.wait = [job], stamp_from_unix_ms(CLOCK.unix_ms()), AsyncMock(side_effect=Rested)
+    for expected, failed in ((b"old", 0), (b"client", 1)):
+        with pytest.raises(Rested):
+            await kind.run(job)
+        assert (await site.s3.call("get_object", Bucket="near", Key="k"))["Body"].read() == expected
+        assert read_local_findings(meta, job.id).failed == failed
+        await asyncio.sleep(0.01)
+        await site.s3.call("put_object", Bucket="near", Key="k", Body=b"client")
+        kind._taken_up.clear()
