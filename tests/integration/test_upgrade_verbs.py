@@ -29,7 +29,7 @@ def test_pre_flight_names_its_blockers_and_nothing_is_started(six: Cluster) -> N
 
 def test_a_new_cluster_has_its_migrations_and_nothing_to_finalise(six: Cluster) -> None:
     found = six.dwctl("upgrade", "migrations", "--dry-run").good().json
-    assert {one["state"] for one in found["migrations"]} == {"applied", "on each node"}
+    assert {one["state"] for one in found["migrations"]} == {"applied"}
     assert (found["active_version"], found["rehearsal"]["faults"]) == (THIS_SERIES.version, [])
     assert six.status()["upgrade"] == ""
 

@@ -85,12 +85,12 @@ async def update_status(dr: DrContext, fence: Fence, record: Restoration, proof:
 async def dismiss_incomplete(dr: DrContext, fence: Fence, spec: RestoreSpec, recovered: Stamp | None = None) -> None:
     """Removes the incomplete restores within the destination of this one from the status.
 
-    Those of a later state than `recovered` stay, because an older backup may lack what they have missed.
+    One stays if `recovered` is older than its state, or newer than its start. That backup may lack what it missed.
     """
     for record in [record async for record in incomplete_restores(dr).each()]:
         earlier = await restorations(dr).find(record.name)
-        is_later = recovered is not None and earlier is not None and earlier.value.recovered > recovered
-        if is_covered(record.value, spec) and not is_later:
+        is_whole = recovered is None or earlier is None or earlier.value.recovered <= recovered < earlier.value.started
+        if is_covered(record.value, spec) and is_whole:
             await incomplete_restores(dr).remove(record.name, fence=fence)
 
 

@@ -75,6 +75,16 @@ async def test_older_backup_does_not_clear_the_status_of_an_incomplete_restore(s
     assert not list(status_lines(fresh.parts))
 
 
+async def test_backup_from_after_a_loss_does_not_clear_it(site, tmp_path):
+    info = await site.put("lost", os.urandom(30_000))
+    await back_up_and_lose(site, tmp_path / "vault", "packs/*")
+    await site.objects.delete_version(OWNER, "photos", "lost", info.version, deadline=soon())
+    await restore_with_loss(site)
+    await site.back_up()
+    await site.restore(backup="b2")
+    assert "missing versions: 1" in "".join(status_lines(site.parts))
+
+
 async def restore_listed(site: Site, *keys: str, repo: str = "vault") -> str:
     """Restores the keys with a list, and returns the status."""
     only = await extend_list(site.parts, "", [ListedVersion("photos", key, "null") for key in keys])
