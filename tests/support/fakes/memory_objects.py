@@ -311,7 +311,7 @@ class MemoryObjects:
         check_key(stored, customer_key)
         return stored.info
 
-    async def describe(self, caller: Caller, bucket: str, key: str, change: Any, *, deadline: float) -> ObjectInfo:
+    async def describe(self, caller: Caller, bucket: str, key: str, change: Any, **_: Any) -> ObjectInfo:
         stored = self._object(caller, bucket, key)
         info = replace(stored.info, headers=change(stored.info.headers))
         self._bucket(caller, bucket).objects[key] = replace(stored, info=info)
