@@ -48,7 +48,7 @@ class Site:
         self.cluster.up()
         self.ask("wait", "cluster=healthy", "layout=ready", "--timeout", "120s")
         self.capacity = until("the capacity is known", lambda: self.ask("status")["usable_capacity"])["free_bytes"]
-        self.pool = stack.enter_context(ThreadPoolExecutor(12))
+        self.pool = stack.enter_context(ThreadPoolExecutor(10))
 
     def ask(self, *arguments: str) -> Any:
         return self.cluster.dwctl(*arguments).exits(0, *([1, 3] if arguments == ("status",) else [])).json
@@ -186,12 +186,11 @@ def check_free_space(site: Site, s3: Any, churners: list[str]) -> None:
     count = int(0.9 * promised) // FILL_BYTES
     for number in range(count):
         put(s3, "fill", str(number), body)
-    entries = site.count_entries()
-    for bucket in filter(entries.get, churners):
-        site.cluster.dwctl("trash", "purge", bucket, "--yes").good()
+    for purge in site.pool.map(lambda bucket: site.cluster.dwctl("trash", "purge", bucket, "--yes"), churners):
+        purge.exits(0, 3)  # eviction may have left nothing
     site.wait_for_rounds("trash.space")
     left = site.ask("status")["usable_capacity"]["free_bytes"]
-    print(f"{promised // MIB} MiB promised, {count * FILL_BYTES // MIB} written, {left // MIB} left")  # noqa: T201 - the figures of a run
+    print(f"MiB: {promised // MIB} promised, {count * FILL_BYTES // MIB} written, {left // MIB} left")  # noqa: T201
     assert count * FILL_BYTES + left <= 1.1 * promised
 
 
