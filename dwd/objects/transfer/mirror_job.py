@@ -140,7 +140,7 @@ class MirrorKind:
             *await self._open_for_pass(spec, job),
             prefix=spec.between.prefix,
             deletes=spec.deletes,
-            history=row and await self._records.find_current_history(spec),
+            history=await self._records.find_current_history(spec) if row else None,
             compares_tags=spec.tags,
         )
         if row and (row.state is JobState.PAUSED or (await self._records.read_findings(job)).foreign):

@@ -12,7 +12,7 @@ from typing import Protocol
 
 from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import ClusterId, JobId, job_name
+from dwd.base.ids import JobId, job_name
 from dwd.base.regions import Region, RegionState
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.control.rows import BucketRow
@@ -73,7 +73,7 @@ class RestoreChecks:
         self._context, self._meta, self._links = context, context.meta, links
         self._has_same_accounts = has_same_accounts
         self._has_all_buckets = False
-        self._compared: set[tuple[ClusterId, JobId]] = set()
+        self._compared: set[tuple[str, JobId]] = set()
         """The restores of other regions whose buckets have all arrived."""
         links.serve(AskRestored, self._report_missing)
 

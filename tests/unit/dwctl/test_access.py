@@ -64,4 +64,4 @@ def test_who_reads_all_pages_and_marks_conditional_and_inactive_grants(dwctl: Dw
         "user/a\tread (conditional)\ta/* except a/b/*\tpolicy p; if x",
         "user/b (bob)\tread (inactive)\ta/*\tpolicy p; the user is disabled",
     ]
-    assert told.err == "warning: ACLs\n"
+    assert (told.code, "ACLs" in told.err) == (5, True)

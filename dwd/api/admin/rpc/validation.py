@@ -35,7 +35,7 @@ from dwd.runtime import lazy
 from dwd.runtime.turns import run_in_steps
 
 BUILT_IN_FIELDS = (
-    "dwd.api.admin.iam:_NAME",
+    "dwd.api.admin.iam:NAME",
     "dwd.api.admin.users:USER_NAME",
     "dwd.api.rest.exchange:IDEMPOTENCY_KEY",
     "dwd.api.s3.core.object_headers:_VALUE",

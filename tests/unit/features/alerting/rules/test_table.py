@@ -27,6 +27,7 @@ PROOFS = (
     "tests/unit/features/audit/siem/test_exporter.py",
     "tests/unit/objects/test_vault_logins.py",
     "tests/unit/objects/transfer/test_foreign_writes.py",
+    "tests/unit/objects/transfer/test_follower.py",
 )
 SAMPLES = {"group": "3", "depth": "content", "job_id": "j7", "region": "us"}
 
