@@ -176,6 +176,7 @@ async def test_whole_block_is_read_without_a_request_when_cached_and_refused_whe
         await read()
         with monkeypatch.context() as patch:
             patch.delattr(FragmentRouter, "get")
+            patch.setattr(type(store.latencies), "is_slow", lambda *_: False)  # the first read may have been slow
             assert b"".join(await read()) == content
         flip_byte(cluster.device(*cluster.devices_of(NodeId(1))), content[700_000:])
         with pytest.raises(Corrupt):
