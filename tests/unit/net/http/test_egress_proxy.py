@@ -231,7 +231,7 @@ async def test_first_restore_and_cluster_file_reach_a_remote_behind_the_proxy(mo
     place = {"endpoint": f"http://{HOST}", "region": "us-east-1", "virtual_host": False, "profile": ""}
     row = SimpleNamespace(name="origin", authority=b"", source=KeySource.STORED, access_key="a", **place)
     row.changed_by = "init"
-    entry = SimpleNamespace(authority="", access_key="", secret_key=None, session_token=None, **place)
+    entry = SimpleNamespace(authority="", access_key="", secret_key=None, session_token=None, source="", **place)
     saved = SavedRemote(row=row, keys=b"keys")
     spec = bootstrap.BootstrapSpec(location="", secret=b"", arguments={}, nodes=0, remote=saved)
     async with object_node(tmp_path) as node:
@@ -350,4 +350,5 @@ def test_no_other_module_has_an_http_client():
         for path, text in sources.items()
         if any(word in text for word in words) and client.search(text)
     }
+    clients.remove("dwd/objects/s3client/roles.py")  # botocore fetches the keys of roles; see docs/how-to/proxy.md
     assert clients == {"dwd/net/http/egress.py", "dwctl/console_client.py", "dwctl/dev/cluster.py"}

@@ -57,7 +57,7 @@ async def context(clinic):
             cluster="c",
             keyring=lambda: clinic.dr.ring,
             regions=clinic.dr,
-            objects=clinic.node.service,
+            objects=clinic.objects,
             certificate=lasting(30),
         )
         await startup.start(made)
