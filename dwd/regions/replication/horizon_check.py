@@ -112,7 +112,7 @@ class HorizonCheck:
         """Call it after finding that these versions have no entry. Their tombstones were then acknowledged earlier."""
         old_unix_ms, by_group = self._clock.unix_ms() - DOUBT_MS, defaultdict[GroupId, list[Offered]](list)
         for item in new:
-            if stamp_ms(item.register.client_dot) < old_unix_ms:
+            if 0 <= stamp_ms(item.register.client_dot) < old_unix_ms:  # the shard refuses a malformed one
                 by_group[self._meta.view.group_of(offer.bucket, item.slot.key)].append(item)
         doubts: list[Doubt] = []
         for group, items in by_group.items():

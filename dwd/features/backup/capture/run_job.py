@@ -62,6 +62,7 @@ from dwd.features.backup.pace import Pace
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core import values
+from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
@@ -328,18 +329,7 @@ class RunKind(JobKind):
             archived=archive_ends(await repo_lock.read_archive_stamps(dr, policy.repo), name),
             gap=cursor.shortfall.gap if cursor.shortfall else "",
         )
-        run = Run(
-            backup=manifest.number,
-            digest=bytes.fromhex((await read_manifest_or_stub(writer.repository, manifest.path))[1]),
-            policy=name,
-            cut=cursor.cut,
-            job=job.id,
-            started_unix_ms=cursor.started_unix_ms,
-            ended_unix_ms=dr.clock.unix_ms(),
-            added_bytes=cursor.added_bytes,
-            shortfall=cursor.shortfall,
-        )
-        await self._record_run(job, policy.repo, run)
+        run = await self._record_run(job, policy, writer, cursor, manifest)
         loss = await _find_loss(writer.repository, manifest, job.id)
         earlier = record.value if (record := await self._cursors.find(name)) else PolicyCursor()
         loss = earlier.loss if earlier.loss == loss else loss
@@ -364,10 +354,24 @@ class RunKind(JobKind):
             await self._cursors.put(name, track, fence=job.fence)
         _log.info("backup completed", policy=name, backup=manifest.id, versions=manifest.versions)
 
-    async def _record_run(self, job: RunningJob, repo: str, run: Run) -> None:
+    async def _record_run(
+        self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor, manifest: Manifest
+    ) -> Run:
         """Records a finished backup, whose checkpoints need no longer be kept."""
-        await runs(self._dr, repo).put(zero_padded_name(run.backup), run, fence=job.fence)
-        await repo_lock.keep_trees(self._dr, repo, job, run.policy, ())
+        run = Run(
+            backup=manifest.number,
+            digest=bytes.fromhex((await read_manifest_or_stub(writer.repository, manifest.path))[1]),
+            policy=job.arguments["policy"],
+            cut=cursor.cut,
+            job=job.id,
+            started_unix_ms=cursor.started_unix_ms,
+            ended_unix_ms=self._dr.clock.unix_ms(),
+            added_bytes=cursor.added_bytes,
+            shortfall=cursor.shortfall,
+        )
+        await runs(self._dr, policy.repo).put(zero_padded_name(run.backup), run, fence=job.fence)
+        await repo_lock.keep_trees(self._dr, policy.repo, job, run.policy, ())
+        return run
 
     async def _stop_old_archive(self, job: RunningJob, policy: Policy, cursor: Cursor) -> None:
         """Brings the policy's old archive of continuous changes up to the backup's timestamp, and then stops it.
