@@ -63,7 +63,7 @@ OWN_ACTIONS = frozenset(
         "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey ShowCredentials",
         "kubernetes": "InvitePod",
         "ldap": "Sync",
-        "node": "RecoverIdentity RestoreMetadata",
+        "node": "RecoverIdentity RestoreMetadata SetKeyFromVariables",
         "postgres": "SignIn",
         "security": "Finding",
         "siem": "SinkRewound SinkSkipped Test",

@@ -97,7 +97,7 @@ async def test_backup_goes_on_without_a_new_attempt_when_its_shards_change_under
         await site.put("x", expected["x"])
 
     build = TreeBuilder.build
-    monkeypatch.setattr(TreeBuilder, "build", lambda builder: attempts.append(builder) or build(builder))
+    monkeypatch.setattr(TreeBuilder, "build", lambda builder, *more: attempts.append(builder) or build(builder, *more))
     monkeypatch.setattr(TreeBuilder, "_scan", scan_and_write)
     reshard_before(monkeypatch, owner, method, site)
     await site.back_up()
