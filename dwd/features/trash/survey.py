@@ -73,20 +73,18 @@ class Survey:
         objects is trash too, unless it has uploads or may lie in a remote tier.
         """
         totals, unowned, stored, packed = self.map_totals(), Counter[str](), Counter[str](), Counter[str]()
-        has_tiers = any(is_remote_tier_profile(row.name) for row in self._meta.view.topology().settings)
-        usages = [] if has_tiers else [usage for shard in self.shards.values() for usage in shard.usage]
-        for usage in usages:
+        for usage in self._list_usage():
             unowned[usage.bucket] += usage.packed - usage.bytes
             packed[usage.bucket] += usage.packed
             stored[usage.bucket] += usage.stored
-        uploading, sizes, weighed = {usage.bucket for usage in usages if usage.uploads}, Counter[str](), Counter[str]()
+        inexact, sizes, weighed = self._find_inexact_buckets(), Counter[str](), Counter[str]()
         for total in totals.values():
             sizes[total.bucket] += max(0, total.size - total.meta_bytes)
             weighed[total.bucket] += total.block_bytes
 
         def weigh(total: TrashTotal) -> int:
             name = total.bucket
-            if name in uploading or not packed[name] or not sizes[name]:
+            if name in inexact or not packed[name] or not sizes[name]:
                 return total.block_bytes
             missed = max(0, min(unowned[name], sizes[name]) * stored[name] // packed[name] - weighed[name])
             return total.block_bytes + missed * max(0, total.size - total.meta_bytes) // sizes[name]
@@ -94,12 +92,12 @@ class Survey:
         return {place: weigh(total) for place, total in totals.items()}
 
     def guess_blocks(self) -> dict[Place, int]:
-        """Does what `weigh_blocks` does, but a trash that weighs next to nothing counts with its size outside rows."""
-        totals = self.map_totals()
-        return {
-            place: max(weight, totals[place].size - totals[place].meta_bytes) if weight < SPARE_BYTES_MIN else weight
-            for place, weight in self.weigh_blocks().items()
-        }
+        """Like `weigh_blocks`, but a trash that only seems to weigh nothing counts with its size outside rows."""
+        weights, inexact = self.weigh_blocks(), self._find_inexact_buckets()
+        for place, total in self.map_totals().items():
+            if place.bucket in inexact and weights[place] < SPARE_BYTES_MIN:
+                weights[place] = max(weights[place], total.size - total.meta_bytes)
+        return weights
 
     async def refresh(self, *, remote_seconds: float) -> Collection[GroupId]:
         """Reads the local replicas that have changed, and other shards once their figures are `remote_seconds` old.
@@ -152,6 +150,14 @@ class Survey:
                 trash=tuple(total for total in trash if total.entries),
                 is_collecting=bool(counts.gc_waiting or counts.drains_waiting),
             )
+
+    def _list_usage(self) -> list[Usage]:
+        return [usage for shard in self.shards.values() for usage in shard.usage]
+
+    def _find_inexact_buckets(self) -> set[str]:
+        """Returns the buckets whose stored bytes do not tell how much of them is trash."""
+        has_tiers = any(is_remote_tier_profile(row.name) for row in self._meta.view.topology().settings)
+        return {usage.bucket for usage in self._list_usage() if has_tiers or usage.uploads}
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + READ_SECONDS
