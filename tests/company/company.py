@@ -545,6 +545,8 @@ class Company:
         self._administer("DELETE", f"/{name}")
 
     def _leave_in_trash(self, bucket):
+        if any(rule.principal == ACCOUNT for rule in self.model.buckets[bucket].rules):
+            return  # a Deny for the whole account binds the administrator too
         file = f"left-{next(self._numbers)}"
         self._administer("PUT", f"/{bucket}/{SHARED}/{file}", "text", {"x-amz-acl": "bucket-owner-full-control"})
         self._administer("DELETE", f"/{bucket}/{SHARED}/{file}")

@@ -40,7 +40,7 @@ def read_certificates(certs_dir: Path | None, folder: Path) -> tuple[dict[str, s
     certificate, key = directory / "public.crt", directory / "private.key"
     settings: dict[str, str] = {}
     try:
-        if not (os.path.lexists(directory) if certs_dir is None else directory.exists()):
+        if not (os.path.lexists(directory) if certs_dir is None else portable.exists(directory)):
             if certs_dir and portable.exists(folder / CONFIG) and certificate.name in read_text(folder / CONFIG):
                 message = f"{directory} does not exist, and the store has served TLS so far"
                 hint = "mount the certificates there; for plain HTTP, omit --certs-dir or name an empty directory"

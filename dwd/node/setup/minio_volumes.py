@@ -22,6 +22,7 @@ from dwd.node.blocks.device_inspection import VOLUME_FOLDER, VOLUME_LINK, is_dis
 from dwd.node.config.settings import DEVICES_MAX
 from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.objects.core.names import NEW_BUCKET_NAME
+from dwd.runtime import portable
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
 
@@ -92,7 +93,7 @@ def prepare_volume(volume: Path) -> None:
             draft = volume / f"{VOLUME_LINK}.new"
             draft.unlink(missing_ok=True)
             draft.symlink_to(VOLUME_FOLDER)
-            if link.exists():
+            if portable.exists(link):
                 _ = link.rename(folder)
             _ = draft.rename(link)
     Path(os.path.realpath(volume / DEVICE)).mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
