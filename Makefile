@@ -127,7 +127,7 @@ audit: $(SECURITY_READY) ## scan dependencies for vulnerabilities, into dist/aud
 		--ignore tools/analysis/ignored-advisories.toml --pip-audit $(SECURITY_VENV)/bin/pip-audit \
 		$(if $(DB),--db "$(DB)") $(if $(KEY),--public-key "$(KEY)") \
 		$(addprefix --out dist/audit/,scan.json scan.sarif scan.html sbom.cdx.json) \
-		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/how-to/vulnerabilities.md#scan-offline)"; exit $$code; }
+		|| { code=$$?; [[ $$code != 5 ]] || echo "with a database: make audit DB=FILE KEY=HEX (docs/security.md#scan-offline)"; exit $$code; }
 
 proto: $(READY) ## generate dwd/pb from proto/
 	$(PY) tools/protos.py
@@ -309,7 +309,7 @@ image: ## build the container images REPOSITORY:RELEASE and REPOSITORY:RELEASE-r
 	build --tag "$(REPOSITORY):$$release" && build --tag "$(REPOSITORY):$$release-root" --target root
 
 helm: $(READY) ## lint and test the Helm chart, and pack it into dist/
-	@command -v helm > /dev/null || { echo "helm is needed (docs/testing.md)"; exit 2; }
+	@command -v helm > /dev/null || { echo "helm is needed (docs/development.md#testing)"; exit 2; }
 	helm lint --strict --kube-version 1.30.0 deploy/helm/dwd
 	$(CAMPAIGN) -rs tests/kubernetes
 	helm package --destination dist deploy/helm/dwd

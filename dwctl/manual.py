@@ -10,10 +10,11 @@ import re
 from collections.abc import Iterator
 from difflib import get_close_matches
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.manual import help_command
+from dwd.base.manual import has_tasks, help_command
 
 _PACKED = Path(__file__).with_name("docs")
 FOLDER = _PACKED if _PACKED.is_dir() else Path(__file__).parents[1] / "docs"
@@ -24,8 +25,8 @@ _LINK = re.compile(r"!?\[([^\]]*)\]\(([^)\s]+)\)")
 def resolve_topic(topic: str) -> str:
     """Resolves a help topic to a page's path under docs/, followed by `#` and an anchor if the topic is a section.
 
-    A topic is a section of a how-to page, a page name, or a page's current or former path. Raises InvalidArgument for
-    an unknown topic.
+    A topic is a section of a subject's page, a page name, or a page's current or former path. Raises InvalidArgument
+    for an unknown topic.
     """
     name, _, section = topic.removeprefix("docs/").partition("#")
     name = name.removesuffix(".md")
@@ -51,7 +52,9 @@ def render_manual_page(link: str) -> str:
         target = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page), path)) if path else f"docs/{page}"
         if ":" in path or not target.endswith(".md"):
             return f"{match[1]} ({match[2] if ':' in path else target})"
-        return f"{match[1]} (`{help_command(target + mark + section)}`)"
+        is_unique = f"docs/{_index_topics().get(section)}" == f"{target}#{section}"
+        command = help_command(target + mark + section) if is_unique else help_command(target) + mark + section
+        return f"{match[1]} (`{command}`)"
 
     return _LINK.sub(rewrite_link, read_markdown(link)).strip()
 
@@ -68,36 +71,40 @@ def read_sections(page: str) -> dict[str, str]:
 
 
 def list_manual_contents() -> Iterator[tuple[str, str, list[str]]]:
-    """Yields each page's help topic, its title and, for a how-to page, the anchors of its sections.
+    """Yields each page's help topic, its title and, for a subject's page, the anchors of its tasks.
 
     Architecture decision records are skipped.
     """
     for page in _list_pages():
         if not page.startswith("adr/"):
             topic = help_command(f"docs/{page}").split()[-1]
-            yield topic, _read_page(page).partition("\n")[0].removeprefix("# "), _list_how_to_tasks(page)
+            yield topic, _read_page(page).partition("\n")[0].removeprefix("# "), _list_tasks(page)
 
 
-def _list_how_to_tasks(page: str) -> list[str]:
-    is_how_to = page.startswith("how-to/")
-    return [anchor for anchor, text in read_sections(page).items() if text.startswith("## ")] if is_how_to else []
+def _list_tasks(page: str) -> list[str]:
+    """Returns the anchors of the sections that come before the page's reference and design."""
+    sections = read_sections(page) if has_tasks(page) else {}
+    anchors = takewhile(lambda anchor: anchor not in {"reference", "design"}, sections)
+    return [anchor for anchor in anchors if sections[anchor].startswith(("## ", "### "))]
 
 
 @cache
 def _index_topics() -> dict[str, str]:
-    """Maps topic names to links. An ambiguous name resolves to a how-to section, or else to the first page listed."""
+    """Maps topic names to links. An ambiguous name resolves to a task, or else to the first page listed."""
     former = dict(line.split() for line in _read_page("redirects.txt").splitlines() if not line.startswith("#"))
     paths = {page: page for page in _list_pages()}
     topics: dict[str, str] = {}
-    for page in _list_pages():
-        topics |= {task: f"{page}#{task}" for task in _list_how_to_tasks(page) if task not in topics}
+    for list_anchors in (_list_tasks, read_sections):
+        for page in filter(has_tasks, paths):
+            topics = {anchor: f"{page}#{anchor}" for anchor in list_anchors(page)} | topics
+    topics |= {Path(page).stem: page for page in filter(has_tasks, paths)}
     for path, link in (*paths.items(), *former.items()):
         topics.setdefault(Path(path).stem.lower(), link)
     return topics | {path.removesuffix(".md").lower(): link for path, link in (former | paths).items()}
 
 
 def _list_pages() -> list[str]:
-    patterns = ("how-to/*.md", "*.md", "design/*.md", "schemas/*.md", "adr/*.md")
+    patterns = ("*.md", "schemas/*.md", "adr/*.md")
     return [path.relative_to(FOLDER).as_posix() for pattern in patterns for path in sorted(FOLDER.glob(pattern))]
 
 

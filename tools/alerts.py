@@ -13,7 +13,8 @@ COLUMNS = 120
 HEAD = f"""\
 # Alerts
 
-`make docs` generates this page. The cluster [evaluates](design/alerting.md) these {len(all_rules())} rules itself, and
+`make docs` generates this page. The cluster [evaluates](monitoring.md#alerting-design) these {len(all_rules())} rules
+itself, and
 they are also available as [Prometheus rules](../deploy/prometheus/rules.yaml).
 
 Critical means act now, and Warning means act on the next working day. Info needs no action. In a real alert, the

@@ -15,7 +15,8 @@ from dwd.node.cli import app as dwd
 
 HEAD = """# Commands
 
-`make docs` generates this page from the same text as `--help` and the man pages. [dwctl.md](dwctl.md) explains what all
+`make docs` generates this page from the same text as `--help` and the man pages. [dwctl.md](scripting.md#using-dwctl)
+explains what all
 commands share: formats, dry runs, waiting and exit codes.
 """
 FREQUENT_COMMANDS_MIN = 15

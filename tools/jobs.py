@@ -7,7 +7,7 @@ from dwd.api.plugins.registry import REGISTERED
 HEAD = """# Job arguments
 
 `make docs` generates this page. Pass these arguments to `dwctl job start KIND NAME=VALUE`, to
-[`Client.plan`](how-to/scripting.md#script-in-python), to a runbook's job step, or as strings to `POST /api/v1/jobs`.
+[`Client.plan`](scripting.md#script-in-python), to a runbook's job step, or as strings to `POST /api/v1/jobs`.
 Arguments marked * are required. Of several choices, the first is the default. See also [Rights](rights.md)."""
 
 NODE = {"node*": "The node's name or ID."}

@@ -21,7 +21,7 @@ HEAD = """\
 # Metrics
 
 `make docs` generates this page. Each node serves its own metrics at `/metrics` on its admin port.
-See also [how metrics work](design/metrics.md) and [tracing](how-to/troubleshooting.md#trace-a-request).
+See also [how metrics work](monitoring.md#metrics-and-objectives) and [tracing](troubleshooting.md#trace-a-request).
 
 Each entry has the name for `dwctl metrics` and OpenTelemetry, and then the name in Prometheus. The series of a
 histogram add `_bucket`, `_sum` and `_count` to that. A counter or histogram appears once it has counted something.

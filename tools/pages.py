@@ -1,7 +1,7 @@
 """Check the pages people read: every module, function, test, file, link and command exists, and their lines fit.
 
-It reads the pages directly below `docs/`, in `docs/design/` and in `docs/how-to/`. Decisions (`docs/adr`) may name what
-is gone. Of README.md only the commands and the links are checked.
+It reads the pages directly below `docs/`. Decisions (`docs/adr`) may name what is gone. Of README.md only the commands
+and the links are checked.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _WRITERS = {"dwd/anonymous", "dwd/delete", "dwd/lifecycle", "dwd/trash", "dwd/un
 def found(root: Path) -> Iterator[str]:
     """Everything wrong in the pages below `root`, as `page:line: what`."""
     metrics = metric_names(root)
-    pages = sorted([*root.glob("docs/*.md"), *root.glob("docs/design/*.md"), *root.glob("docs/how-to/*.md")])
+    pages = sorted(root.glob("docs/*.md"))
     for page in pages:
         name = page.relative_to(root).as_posix()
         if name in GENERATED:

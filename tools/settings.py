@@ -14,7 +14,8 @@ COLUMNS = 120
 HEAD = """\
 # Cluster settings
 
-`make docs` generates this page. `dwctl settings set NAME VALUE` [changes a setting](how-to/settings.md) while the
+`make docs` generates this page. `dwctl settings set NAME VALUE` [changes a setting](install.md#cluster-settings) while
+the
 cluster runs. The settings of a single node are in [dwd.toml](../deploy/dwd.toml).
 
 Later sources override earlier ones: the default, the tier, the cluster, and then the node, bucket or region.

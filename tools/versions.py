@@ -36,11 +36,11 @@ HEAD = f"""\
 ## Series
 
 A *series* is a release without its patch number. Releases of one series can replace each other at any time.
-A binary opens the data of its own series and of [every earlier one](compatibility.md).
+A binary opens the data of its own series and of [every earlier one](upgrades.md#compatibility).
 
 Daemons that run side by side must be of one series, or of two adjacent ones. So a rolling upgrade to dwd {THIS}
 begins at a cluster that is finalized at **{PREVIOUS_SERIES.name} or {THIS_SERIES.name}**.
-A cluster that is [stopped for the upgrade](how-to/manual-upgrades.md#upgrade-a-stopped-cluster) may have any release.
+A cluster that is [stopped for the upgrade](upgrades.md#upgrade-a-stopped-cluster) may have any release.
 dwd 0.1 counts as the series 1.0.
 """
 OUTSIDE = """\

@@ -1,4 +1,4 @@
-# The long tests. docs/testing.md describes each of them.
+# The long tests. docs/development.md#testing describes each of them.
 name: nightly
 
 on:

@@ -1,4 +1,4 @@
-# Fails a change that makes dwd slower. docs/testing.md says how it judges.
+# Fails a change that makes dwd slower. docs/development.md#testing says how it judges.
 #
 # Timings need a machine that does nothing else, so this runs on a runner of your own with the label "perf". It needs
 # Linux, Python 3.11 or newer and make. Set the repository variable PERF_RUNNER to "true" once it is there.

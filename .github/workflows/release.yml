@@ -1,4 +1,4 @@
-# Builds and starts both images on each architecture, then publishes each under one tag (docs/releasing.md).
+# Builds and starts both images on each architecture, then publishes each under one tag (docs/development.md#releasing).
 name: release
 
 on:

@@ -1,4 +1,4 @@
-# Installs dwd on the hosts of the group `dwd`, and forms one cluster. See docs/how-to/install.md#install-with-ansible.
+# Installs dwd on the hosts of the group `dwd`, and forms one cluster. See docs/install.md#install-with-ansible.
 - name: Set up a dwd cluster
   hosts: dwd
   become: true

@@ -1,5 +1,5 @@
 # dwd and dwctl in one image, without compilers or pip. Runs as an unprivileged user, and supports a read-only root.
-#   make image                      (docs/how-to/containers.md)
+#   make image                      (docs/containers.md#run-in-containers)
 # BASE is any Debian with Python 3.11 or newer as `python`. Pin it by digest for a reproducible build.
 ARG BASE=docker.io/library/python:3.13-slim
 

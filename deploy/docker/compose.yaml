@@ -4,8 +4,8 @@
 #   docker compose -f deploy/docker/compose.yaml exec n1 cat /operator/s3.json      # the first S3 key
 # S3 is served on localhost:7481 ... 7486.
 # With a machine for each node, publish 7400 and 7403 under the same numbers, and advertise the machine's address.
-# Then also remove DWD_GATEWAY_WORKERS below (see docs/how-to/serve-s3.md#use-more-cores).
-# Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/how-to/backups.md#back-up-a-cluster).
+# Then also remove DWD_GATEWAY_WORKERS below (see docs/s3.md#use-more-cores).
+# Backups in a directory: add it to the volumes of every node, owned by user 7400 (see docs/backups.md#back-up-a-cluster).
 
 name: dwd
 

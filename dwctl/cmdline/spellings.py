@@ -1,7 +1,7 @@
 """Normalizes the case and units of argument values, so that nodes of every release accept them.
 
 The tables below give the conversion for each parameter. A parameter whose type is an enum needs no entry.
-docs/values.md gives the grammar of values.
+docs/scripting.md#values-and-files gives the grammar of values.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfigu
 _SUSPENDED = _ENABLED.replace("Enabled", "Suspended")
 _COMPATIBLE = "objects.minio_compatible"
 _TARGETS = {
-    "notification.xml": ("<Event>", "its notifications; configure them again as in docs/notifications.md"),
+    "notification.xml": ("<Event>", "its notifications; configure them again as in docs/s3.md#bucket-notifications"),
     "replication.xml": ("<Rule>", "its replication; see `dwctl bucket mirror` and `dwctl region`"),
 }
 

@@ -1,6 +1,6 @@
 """Escapes user-supplied text for display and for shell commands.
 
-`docs/design/dwctl.md` lists the escaping function for every other kind of output.
+`docs/scripting.md#dwctl-and-diagnosis` lists the escaping function for every other kind of output.
 """
 
 from __future__ import annotations

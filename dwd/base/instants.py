@@ -1,4 +1,4 @@
-"""Parses user-entered times. docs/values.md gives the grammar."""
+"""Parses user-entered times. docs/scripting.md#values-and-files gives the grammar."""
 
 from __future__ import annotations
 

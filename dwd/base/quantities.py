@@ -1,4 +1,4 @@
-"""Parses the sizes, rates and durations that people type. docs/values.md gives the grammar.
+"""Parses the sizes, rates and durations that people type. docs/scripting.md#values-and-files gives the grammar.
 
 Never store or send the text as typed, so that a new spelling needs no gate. Pass on the parsed number, or
 the result of `normalize_rate` or `normalize_duration`.

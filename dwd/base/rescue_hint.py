@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 CONFIG_OPTION = "--config /etc/dwd/dwd.toml"
-"""Where the packages, the image and docs/how-to/install.md keep a node's settings. `dwd` does not look there itself."""
+"""Where the packages, the image and docs/install.md keep a node's settings. `dwd` does not look there itself."""
 ISSUE_COMMAND = f"dwd operator-issue rescue --role admin --out rescue {CONFIG_OPTION}"
 USE_COMMAND = "dwctl context use rescue"
 WITHOUT_KEY = f"if the operator's key is lost too, first run `{ISSUE_COMMAND}` as root on a surviving node"

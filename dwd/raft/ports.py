@@ -45,7 +45,7 @@ class StateMachine(Protocol):
     `version` returns.
 
     Hazard: programs outside dwd implement this protocol, and a new method or parameter would break them. Never add
-    either (docs/compatibility.md).
+    either (docs/upgrades.md#compatibility).
     """
 
     def position(self) -> SnapshotMeta:

@@ -1,7 +1,7 @@
 """Wraps system calls that a Python build, kernel or file system may lack, and provides a fallback for each.
 
 Python's support is probed once, at import. Missing support in the kernel or file system is detected when a call fails.
-Every function raises OSError for a real failure. docs/platforms.md lists the fallbacks.
+Every function raises OSError for a real failure. docs/plan.md#platforms lists the fallbacks.
 """
 
 from __future__ import annotations

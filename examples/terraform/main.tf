@@ -1,4 +1,4 @@
-# A user, a group and a role for the bucket reports. See docs/how-to/iam-api.md.
+# A user, a group and a role for the bucket reports. See docs/access.md#manage-users-with-terraform-ansible-or-the-aws-cli.
 
 variable "endpoint" {
   default = "http://127.0.0.1:7480"

@@ -1,6 +1,6 @@
 """The real decision cores and state machines at 1, 10, 100 and 1,000 nodes, in one process: `make scale`.
 
-No daemon runs. docs/design/scale.md says for each part of the table what is real in it, and what stands in.
+No daemon runs. docs/architecture.md#scale says for each part of the table what is real in it, and what stands in.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 
 A node can have many gateway workers and device processes, but only one daemon. The serial share is the part of all CPU
 time that the daemons' event loops take. The model leaves out their background work, which does not grow with the load.
-Clients use TLS and are spread over all nodes. docs/design/gateway.md explains the model.
+Clients use TLS and are spread over all nodes. docs/s3.md#the-s3-gateway explains the model.
 """
 
 from __future__ import annotations

@@ -94,7 +94,7 @@ def make_disk_read_only(store: Store, host: Host) -> None:
 
 
 def lose_disk(store: Store, host: Host) -> None:
-    """Follows docs/how-to/disks.md for a dead disk."""
+    """Follows docs/nodes.md#disks for a dead disk."""
     disk = store.draw(host.disks)
     device = _find_device(store, disk)
     disk.cut_power()

@@ -218,7 +218,7 @@ class Scenario:
         return pick(list(dict.fromkeys(questions)), QUESTIONS)
 
     def check_promises(self):
-        """Requires what docs/how-to/plan.md promises of a settled cluster, so that "unknown" cannot pass."""
+        """Requires what docs/plan.md#plan-a-cluster promises of a settled cluster, so that "unknown" cannot pass."""
         if self.site.source is not None:
             return
         hosts, promised = self.site.list_running(), {}

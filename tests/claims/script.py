@@ -1,6 +1,6 @@
 """Runs printed commands as an operator would: in their order, once each, to their end, on machines that still exist.
 
-The operator confirms when asked, does what a comment says, and uses the paths of docs/how-to/install.md.
+The operator confirms when asked, does what a comment says, and uses the paths of docs/install.md#install.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ REGAIN_ACCESS = (
     f"dwd operator-issue spare --role admin --out spare --config {CONFIG} # on {{name}}",
     "dwctl context use spare # on {name}",
 )
-"""What docs/how-to/certificates.md tells an operator to do while the cluster serves."""
+"""What docs/encryption.md#certificates tells an operator to do while the cluster serves."""
 
 
 class Script:

@@ -1,4 +1,4 @@
-"""docs/analytics.md: its own blocks of code write partitioned Parquet to the cluster, and all give the same answer."""
+"""docs/s3.md: its own blocks of code write partitioned Parquet to the cluster, and all give the same answer."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ import duckdb
 import pyarrow.parquet as pq
 import pytest
 
+from dwctl import manual
 from tests.clients.cluster import S3, run
 
-PAGE = (Path(__file__).parents[2] / "docs/analytics.md").read_text()
+PAGE = manual.read_markdown(manual.resolve_topic("analytics-over-s3"))
 SECTIONS = dict(re.findall(r"(?ms)^#+ ([^\n]+)\n(.*?)(?=^#|\Z)", PAGE))
 PYTHON = {name: code[1] for name, text in SECTIONS.items() if (code := re.search(r"(?s)```python\n(.*?)```", text))}
 MAKE_TRIPS = PYTHON.pop("Before you begin")

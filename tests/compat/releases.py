@@ -1,4 +1,4 @@
-"""Where the files of each release are kept. They never change once they are written (docs/compatibility.md)."""
+"""Where the files of each release are kept. They never change once they are written (docs/upgrades.md)."""
 
 from __future__ import annotations
 

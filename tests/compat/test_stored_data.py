@@ -1,4 +1,4 @@
-"""This tree opens, reads, writes and restores the data that each release left (docs/compatibility.md)."""
+"""This tree opens, reads, writes and restores the data that each release left (docs/upgrades.md#compatibility)."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ SECRET = b"what only the victim may read"
 PRIVATE = "/victim/private"
 """The path of the object that holds SECRET."""
 HARDENED = {"DWD_S3_SIGNATURE_V2": "false"}
-"""What docs/how-to/hardening.md#harden-a-cluster changes in a node's defaults."""
+"""What docs/security.md#harden-a-cluster changes in a node's defaults."""
 
 Key = tuple[str, str]
 

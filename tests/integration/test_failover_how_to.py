@@ -8,16 +8,17 @@ from pathlib import Path
 
 import pytest
 
+from dwctl import manual
 from tests.support.daemons.federation import federation
 
-HOW_TO = Path(__file__).parents[2] / "docs" / "how-to" / "failover.md"
+HOW_TO = manual.read_markdown(manual.resolve_topic("regions.md#failover"))
 README = Path(__file__).parents[2] / "README.md"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
 
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_every_command_succeeds(tmp_path: Path, nodes: int) -> None:
-    section = HOW_TO.read_text().partition("## Fail over a zone")[0]
+    section = HOW_TO.partition("### Fail over a zone")[0]
     with federation(tmp_path, "eu,us,ap", witness="ap", nodes=nodes) as world:
         for command, region in re.findall(r"^dwctl (.+) --context (\w+)", section, re.MULTILINE):
             if is_lost := "--unplanned" in command:

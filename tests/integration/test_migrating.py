@@ -1,4 +1,4 @@
-"""docs/how-to/import.md, command by command, against a second S3 server."""
+"""docs/buckets.md#import-buckets-from-another-s3-server, command by command, against a second S3 server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.daemons.clients import Anywhere
 from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
-PAGE = manual.read_markdown(manual.resolve_topic("how-to/import"))
+PAGE = manual.read_markdown(manual.resolve_topic("import-buckets-from-another-s3-server"))
 BLOCK = re.compile(r"```sh\n(.*?)```", re.DOTALL)
 OTHER_SERVERS = re.compile(r"https?://\w+\.example\.com:\d+")
 OBJECTS = {f"d{number % 3}/k {number}": b"%d" % number * 1_000 for number in range(12)}

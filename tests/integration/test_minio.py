@@ -127,7 +127,7 @@ def again_if_reset(attempts: int, caught_exception: Exception | None, **_: objec
 @pytest.fixture(scope="module")
 def sides(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Sides]:
     if not SingleMinIO.installed():
-        pytest.skip("minio and mc are not on PATH: see docs/testing.md")
+        pytest.skip("minio and mc are not on PATH: see docs/development.md#testing")
     minio, node = SingleMinIO(tmp_path_factory.mktemp("minio")), Node(tmp_path_factory.mktemp("dwd"))
     regions = f"127.0.0.1:{free_ports(1)[0]}"
     try:

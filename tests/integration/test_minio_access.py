@@ -180,7 +180,7 @@ def generate_identities(minio: SingleMinIO, rng: Random) -> dict[str, list[str]]
 @pytest.fixture
 def minio(tmp_path: Path) -> Iterator[SingleMinIO]:
     if not SingleMinIO.installed():
-        pytest.skip("minio and mc are not on PATH: see docs/testing.md")
+        pytest.skip("minio and mc are not on PATH: see docs/development.md#testing")
     server = SingleMinIO(tmp_path / "minio")
     try:
         server.up()

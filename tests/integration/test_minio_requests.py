@@ -210,7 +210,7 @@ def webhook(messages: dict[str, list[Any]]) -> Iterator[str]:
 @pytest.fixture(scope="module")
 def minio(tmp_path_factory: pytest.TempPathFactory, webhook: str) -> Iterator[Server]:
     if not SingleMinIO.installed():
-        pytest.skip("minio and mc are not on PATH: see docs/testing.md")
+        pytest.skip("minio and mc are not on PATH: see docs/development.md#testing")
     server = SingleMinIO(tmp_path_factory.mktemp("minio"))
     try:
         with pytest.MonkeyPatch.context() as patch:

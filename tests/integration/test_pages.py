@@ -191,7 +191,7 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
         "control, the shard and the trail have lost their quorum",
         lambda: "3 groups without" in three.run("dwctl cluster recover plan || true"),
     )
-    page = Reader(three, "how-to/quorum")
+    page = Reader(three, "recover-a-lost-quorum")
     page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
     page.through("recover history")
     assert "node.fenced" in three.run(f"dwd run --config {CONFIG} 2>&1 || true", "n2")
@@ -327,7 +327,7 @@ def test_pages_of_reviews_incidents_and_audits(machines: Machines) -> None:
 def test_pages_about_queries_work_as_they_are_written(three: Machines) -> None:
     Reader(three, "run-a-query").through()
     three.run("grep 2019/a/1.jpg objects.csv")
-    Reader(three, "sql-secure-patterns.md").through()
+    Reader(three, "secure-patterns-for-sql").through()
     page = Reader(three, "limit-and-watch-queries")
     page.values["user/ann"] = ask(three, "sql history")["queries"][0]["user"]
     page.through("security allow add")

@@ -14,13 +14,13 @@ from typing import Any
 
 import pytest
 
-from dwctl import Client, errors
+from dwctl import Client, errors, manual
 from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.integration
 ROOT = Path(__file__).parents[2]
 PROGRAMS = ROOT / ".venv-s3" / "bin"
-PAGE = (ROOT / "docs" / "rest.md").read_text()
+PAGE = manual.read_markdown(manual.resolve_topic("rest-api"))
 ADDRESS = "127.0.0.1:7490"
 """Of the node, in the page."""
 MARK = "-- the next command --"
@@ -87,7 +87,7 @@ def test_openapi_document_is_valid(address: str, token: str) -> None:
 
 @pytest.mark.slow
 def test_python_example_runs_twice(cluster: Cluster) -> None:
-    (script,) = blocks("python", (ROOT / "docs" / "how-to" / "scripting.md").read_text())
+    (script,) = blocks("python", manual.read_markdown(manual.resolve_topic("script-in-python")))
     for _ in range(2):
         exec(script.replace('"prod"', repr(str(cluster.root))), {})
 

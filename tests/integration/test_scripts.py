@@ -1,4 +1,4 @@
-"""The scripts of docs/how-to/failover.md#script-a-failover, run as an operator would."""
+"""The scripts of docs/regions.md#script-a-failover, run as an operator would."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs the Spark example of docs/analytics.md, with the page's settings, against a real node."""
+"""Runs the Spark example of docs/s3.md#analytics-over-s3, with the page's settings, against a real node."""
 
 from __future__ import annotations
 
@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from dwctl import manual
 from tests.clients.cluster import program, run
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import Cluster
 
-PAGE = Path(__file__).parents[2] / "docs/analytics.md"
+PAGE = manual.read_markdown(manual.resolve_topic("analytics-over-s3"))
 LOCAL_SETTINGS = """
 spark.master                   local[2]
 spark.ui.enabled               false
@@ -31,7 +32,7 @@ STATIC_CREDENTIALS = [
 
 def read_example(heading: str, language: str) -> str:
     """Returns the first block of code in `language` below the page's heading."""
-    below_heading = PAGE.read_text().split(f"\n## {heading}\n")[1]
+    below_heading = PAGE.split(f"# {heading}\n")[1]
     return below_heading.split(f"```{language}\n")[1].partition("```")[0]
 
 

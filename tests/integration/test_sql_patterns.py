@@ -1,4 +1,4 @@
-"""The examples of docs/sql-secure-patterns.md, run as they are written, with an awkward value."""
+"""The examples of docs/sql.md#secure-patterns-for-sql, run as they are written, with an awkward value."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from urllib.error import HTTPError
 
 import psycopg
 
-from tests.sql_corpus.ordinary import DOCS
+from dwctl import manual
 from tests.support.daemons.harness import Cluster, until
 
-PAGE = (DOCS / "sql-secure-patterns.md").read_text()
+PAGE = manual.read_markdown(manual.resolve_topic("secure-patterns-for-sql"))
 # It breaks a text that it is pasted into, and raises no alert on the shared cluster.
 WHO = "O'Brien \" $who ? %s"
 

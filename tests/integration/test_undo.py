@@ -1,4 +1,4 @@
-"""Follows docs/how-to/undo.md on two regions with child processes, after a leaked key has damaged a bucket."""
+"""Follows docs/trash.md on two regions with child processes, after a leaked key has damaged a bucket."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import re
 import shlex
 from concurrent.futures import ThreadPoolExecutor
 from io import BytesIO
-from pathlib import Path
 from urllib.request import Request, urlopen
 
 import boto3
 import pytest
 
+from dwctl import manual
 from dwd.base.units import MIB, format_instant
 from tests.support import child_processes
 from tests.support.daemons.clients import client_at
@@ -20,7 +20,7 @@ from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import clock, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
-GUIDE = Path(__file__).parents[2] / "docs/how-to/undo.md"
+GUIDE = manual.read_markdown(manual.resolve_topic("undo-bad-changes"))
 BODY = b"plain text " * 5_000
 EXPIRY = {"Rules": [{"Status": "Enabled", "Filter": {"Prefix": "old"}, "Expiration": {"Date": "2020-01-01"}}]}
 
@@ -140,7 +140,7 @@ def test_guide_leads_from_the_alert_to_the_verified_bucket(world, tmp_path):
     world.dwctl("eu", "shard", "split", "1", "--at", "photos/3", "--yes").good()
     wait_for_alert(world)
 
-    for line in re.findall(r"^\$ dwctl (.*)", GUIDE.read_text(), re.MULTILINE):
+    for line in re.findall(r"^\$ dwctl (.*)", GUIDE, re.MULTILINE):
         words = shlex.split(line.replace("DWAKEXAMPLE234567ABC", key["id"]).replace("2026-11-30T21:40Z", since))
         world.dwctl("us" if words[0] in {"alert", "security"} else "eu", *words, json_out=False).good()
     world.dwctl("us", "undo", "photos", "--since", since, "--key", key["id"], "--check").good()

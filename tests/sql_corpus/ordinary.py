@@ -69,7 +69,7 @@ def values() -> list[str]:
 
 def prose() -> list[str]:
     """Returns the lines of this project's documents, but for those on SQL, which quote attacks."""
-    pages = (page for page in sorted(DOCS.rglob("*.md")) if not re.search("sql|threat|injection", page.name))
+    pages = (page for page in sorted(DOCS.rglob("*.md")) if not re.search("sql|security", page.name))
     return list(dict.fromkeys(line for page in pages for line in page.read_text().splitlines() if line.strip()))
 
 

@@ -1,7 +1,7 @@
 """Keeps the tests on loopback: a test that tries to reach another address fails, and nothing is sent.
 
 This covers the `socket` module in the process of the tests, and with it asyncio, aiohttp and boto3. To cover daemons
-and other programs too, run the tests in a network namespace (docs/testing.md).
+and other programs too, run the tests in a network namespace (docs/development.md#testing).
 """
 
 from __future__ import annotations

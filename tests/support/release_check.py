@@ -84,7 +84,9 @@ class ReleaseCheck:
             return
         problems = [f"not tested: {subject}" for subject in sorted(self._subjects - self._tested)]
         if problems:
-            problems.append('install what these need (docs/testing.md), or omit them with WITHOUT="test_image ..."')
+            problems.append(
+                'install what these need (docs/development.md#testing), or omit them with WITHOUT="test_image ..."'
+            )
         problems += [f"not tested: {file} is skipped on import: skip its tests instead" for file in self._unread]
         if work_tree.describe(session.config.rootpath) != self._source:
             problems.append("the source changed during the run: run the check in a clone of its own")

@@ -1,4 +1,4 @@
-"""Runs the installed wheel on each interpreter, file system and processor, and prints a table (docs/platforms.md).
+"""Runs the installed wheel on each interpreter, file system and processor, and prints a table (docs/plan.md#platforms).
 
 Exits with 1 if a row failed or none could run, and with 2 for a wrong argument or a missing micromamba.
 """

@@ -1,4 +1,4 @@
-"""Writes the files of a release into a directory, and signs them if it is given a key. See docs/releasing.md.
+"""Writes the files of a release into a directory, and signs them if it is given a key. See docs/development.md.
 
 python -m tools.release.dist DIRECTORY [--key FILE]
 """

@@ -8,4 +8,4 @@ found = breaches(product())
 for breach in found:
     print(breach)
 if found:
-    sys.exit(f"sql_rule: {len(found)} found; docs/development.md says how to write SQL")
+    sys.exit(f"sql_rule: {len(found)} found; docs/development.md#development says how to write SQL")

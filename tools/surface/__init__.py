@@ -1,1 +1,1 @@
-"""Lists what a tree of dwd offers to programs, one line for each thing (docs/compatibility.md)."""
+"""Lists what a tree of dwd offers to programs, one line for each thing (docs/upgrades.md#compatibility)."""

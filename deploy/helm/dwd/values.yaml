@@ -1,4 +1,4 @@
-# See docs/how-to/kubernetes.md to install this chart. values.schema.json rejects unknown keys.
+# See docs/containers.md#run-on-kubernetes to install this chart. values.schema.json rejects unknown keys.
 
 image:
   # Repository of the image built from deploy/docker/Dockerfile. Each tag is a release, like 1.1.0.
@@ -112,7 +112,7 @@ prometheusRule:
 runAsUser: 7400
 # required: no two nodes share a machine. preferred: nodes may share a machine (for testing only).
 antiAffinity: required
-# The limits decide how many processes and SQL queries a node runs (docs/how-to/serve-s3.md#use-more-cores).
+# The limits decide how many processes and SQL queries a node runs (docs/s3.md#use-more-cores).
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 4Gi}

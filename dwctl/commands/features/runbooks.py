@@ -296,7 +296,9 @@ def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: boo
         sink.print_result(
             as_document(info), "\n".join(f"{runbook}:{problem.line}: {problem.message}" for problem in info.problems)
         )
-        raise InvalidArgument("runbook.invalid", f"{runbook} is not valid", hint="see `dwctl help runbooks.md`")
+        raise InvalidArgument(
+            "runbook.invalid", f"{runbook} is not valid", hint="see `dwctl help the-runbook-language`"
+        )
     return info
 
 

@@ -1,4 +1,4 @@
-"""Lets cluster files spell choices, booleans and numeric names as dwctl's arguments can. See docs/values.md."""
+"""Lets cluster files spell choices, booleans and numeric names as dwctl's arguments can. See docs/scripting.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Makes the shard map and the shards agree after a recovery from quorum loss (docs/design/shards.md).
+"""Makes the shard map and the shards agree after a recovery from quorum loss (docs/architecture.md#shards).
 
 Invariants:
 * A shard closes before the map gives its keys to another, and reopens only once the map has reserved the IDs of its

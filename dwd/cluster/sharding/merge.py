@@ -1,4 +1,4 @@
-"""The job "shard.merge": one new shard takes over the keys of two adjacent shards (docs/design/shards.md)."""
+"""The job "shard.merge": one new shard takes over the keys of two adjacent shards (docs/architecture.md#shards)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The job "shard.split", which replaces one shard with two new shards (docs/design/shards.md)."""
+"""The job "shard.split", which replaces one shard with two new shards (docs/architecture.md#shards)."""
 
 from __future__ import annotations
 

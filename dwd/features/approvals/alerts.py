@@ -17,7 +17,7 @@ REMOVED = Rule(
     diagnosis="Ask the credential's owner whether it was intended, and check what else the credential did.",
     command="dwctl approval list --all",
     mitigation="If it was not intended, revoke the credential, cancel its jobs, and restore what it removed.",
-    runbook="docs/how-to/approvals.md#respond-to-an-alert",
+    runbook="docs/security.md#respond-to-an-alert",
     group_by=("request",),
     reports_destruction=True,
 )
@@ -33,7 +33,7 @@ REQUESTED = Rule(
     diagnosis="Ask the credential's owner whether it is intended.",
     command="dwctl approval show {request}",
     mitigation="Approve or cancel the request. If nobody intended it, also revoke the credential.",
-    runbook="docs/how-to/approvals.md#respond-to-an-alert",
+    runbook="docs/security.md#respond-to-an-alert",
     group_by=("request",),
     reports_destruction=True,
 )

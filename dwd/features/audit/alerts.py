@@ -7,7 +7,7 @@ from dwd.features.alerting.core.rule import Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, increase
 from dwd.runtime.observability.query import NODE
 
-_RUNBOOK = "docs/how-to/audit-log.md#repair-the-audit-log"
+_RUNBOOK = "docs/compliance.md#repair-the-audit-log"
 
 RULES = (
     Rule(
@@ -113,7 +113,7 @@ RULES = (
             "Fix the cause; the anchor then catches up automatically. If the anchor has a conflicting root, "
             "verify the audit log."
         ),
-        runbook="docs/how-to/audit-log.md#retain-the-audit-log",
+        runbook="docs/compliance.md#retain-the-audit-log",
     ),
 )
 SECTIONS = {"Audit log": RULES}

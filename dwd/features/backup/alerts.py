@@ -31,7 +31,7 @@ RULES = (
         diagnosis="Check what the job is waiting for.",
         command="dwctl why {job_id}",
         mitigation="Fix what blocks the job, resume it, or cancel it.",
-        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
+        runbook="docs/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="MirrorIncomplete",
@@ -50,7 +50,7 @@ RULES = (
         diagnosis="List the objects. `dwctl bucket mirrors` shows the first cause.",
         command="dwctl bucket compare {job_id}",
         mitigation="Repair, restore or delete the objects in the source, or correct the remote's permissions.",
-        runbook="docs/how-to/import.md#find-what-is-missing",
+        runbook="docs/buckets.md#find-what-is-missing",
     ),
     Rule(
         name="MirrorLagging",
@@ -69,7 +69,7 @@ RULES = (
         diagnosis="Read the mirror's lag, and what it waits for.",
         command="dwctl bucket mirrors",
         mitigation="Restore the connection to the remote, resume the mirror, or start it again with a higher rate.",
-        runbook="docs/how-to/mirror.md#watch-the-lag",
+        runbook="docs/buckets.md#watch-the-lag",
     ),
     Rule(
         name="MirrorTargetChanged",
@@ -94,7 +94,7 @@ RULES = (
             "Decide with `dwctl bucket resolve` which side to keep. "
             "Give one of two overlapping jobs another bucket or prefix."
         ),
-        runbook="docs/how-to/mirror.md#when-others-wrote-to-the-target",
+        runbook="docs/buckets.md#when-others-wrote-to-the-target",
     ),
     Rule(
         name="JobFailed",
@@ -108,7 +108,7 @@ RULES = (
         diagnosis="Find the job, then run `dwctl job show` to see its error.",
         command="dwctl job list --all --kind {kind}",
         mitigation="Fix the cause and start the job again.",
-        runbook="docs/how-to/troubleshooting.md#find-out-what-happened",
+        runbook="docs/troubleshooting.md#find-out-what-happened",
     ),
     Rule(
         name="BackupLate",
@@ -124,7 +124,7 @@ RULES = (
         diagnosis="Check the policy's alarms.",
         command="dwctl backup status {policy}",
         mitigation="Fix the cause, then take a backup with `dwctl backup run`.",
-        runbook="docs/how-to/backups.md#back-up-a-cluster",
+        runbook="docs/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupBlocked",
@@ -140,7 +140,7 @@ RULES = (
         diagnosis="Check the policy's alarms.",
         command="dwctl backup status {policy}",
         mitigation="Mount or enlarge the target, or keep fewer backups and run `dwctl backup prune`.",
-        runbook="docs/how-to/backups.md#back-up-a-cluster",
+        runbook="docs/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupLost",
@@ -154,7 +154,7 @@ RULES = (
         diagnosis="Check the policy's alarms, which name a file and the next step.",
         command="dwctl backup status {policy}",
         mitigation="Mount the target or recover its files from a copy. Otherwise, run `dwctl backup run`.",
-        runbook="docs/how-to/backups.md#back-up-a-cluster",
+        runbook="docs/backups.md#back-up-a-cluster",
     ),
     Rule(
         name="BackupDamaged",
@@ -171,7 +171,7 @@ RULES = (
         diagnosis="Check the verification result, which lists the damaged files.",
         command="dwctl backup repo show {repo}",
         mitigation="Repair the target, take a new backup, and verify again with `dwctl backup verify`.",
-        runbook="docs/how-to/backups.md#back-up-a-cluster",
+        runbook="docs/backups.md#back-up-a-cluster",
         group_by=("repo",),
     ),
     Rule(
@@ -189,7 +189,7 @@ RULES = (
         diagnosis="Verify the repository now. If the job is rejected, the error also explains why scheduled runs fail.",
         command="dwctl backup verify {repo} --depth {depth}",
         mitigation="Fix what prevents the job from starting, or extend the schedule's window.",
-        runbook="docs/how-to/backups.md#back-up-a-cluster",
+        runbook="docs/backups.md#back-up-a-cluster",
         group_by=("repo",),
     ),
     Rule(
@@ -209,7 +209,7 @@ RULES = (
         diagnosis="Check why the devices cannot be written.",
         command="dwctl doctor",
         mitigation="Free up space, or replace the failed disks. The first copy of a large store takes some minutes.",
-        runbook="docs/how-to/disks.md#recover-from-a-dead-metadata-disk",
+        runbook="docs/nodes.md#recover-from-a-dead-metadata-disk",
     ),
     Rule(
         name="MetadataSetAside",
@@ -225,7 +225,7 @@ RULES = (
         diagnosis="Run `dwd set-aside list` on that node, and check when the cluster was recovered.",
         command="dwctl cluster recover history",
         mitigation="On that node, run `dwd set-aside export DIR`, and then `dwd set-aside dismiss --yes`.",
-        runbook="docs/how-to/quorum.md#rescue-the-later-changes",
+        runbook="docs/troubleshooting.md#rescue-the-later-changes",
     ),
 )
 SECTIONS = {"Jobs and backups": RULES}

@@ -22,7 +22,7 @@ RULES = (
         diagnosis="Find the violated check, the reason and the start time.",
         command="dwctl compliance status",
         mitigation="Follow the hint in the status output, then run `dwctl compliance test`.",
-        runbook="docs/how-to/compliance.md#enforce-a-framework",
+        runbook="docs/compliance.md#enforce-a-framework",
     ),
     Rule(
         name="BreakGlassUsed",
@@ -44,7 +44,7 @@ RULES = (
         diagnosis="Check who used the access and why. The audit log shows what they did.",
         command="dwctl compliance break-glass list",
         mitigation="Ask another admin or an auditor to review it. The review also ends the access.",
-        runbook="docs/how-to/compliance.md#give-emergency-access",
+        runbook="docs/compliance.md#give-emergency-access",
     ),
 )
 SECTIONS = {"Compliance": RULES}

@@ -20,7 +20,7 @@ RULES = (
         diagnosis="Read the report, which lists each failed check.",
         command="dwctl drill report {scenario}",
         mitigation="Fix the cause and run the drill again. The alert resolves when the drill passes.",
-        runbook="docs/how-to/drills.md#run-a-drill",
+        runbook="docs/drills.md#run-a-drill",
     ),
     Rule(
         name="DrillOverdue",
@@ -39,7 +39,7 @@ RULES = (
         diagnosis="Check why the drill did not start, or what stopped it.",
         command="dwctl drill list",
         mitigation="Fix the cause and run the drill with `dwctl drill run`.",
-        runbook="docs/how-to/drills.md#run-a-drill",
+        runbook="docs/drills.md#run-a-drill",
     ),
 )
 SECTIONS = {"Drills": RULES}

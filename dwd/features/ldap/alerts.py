@@ -16,7 +16,7 @@ FAILING = Rule(
     diagnosis="Read the last error.",
     command="dwctl ldap show",
     mitigation="Repair the directory or the lookup account. Until then, use `dwctl user disable` for those who leave.",
-    runbook="docs/how-to/ldap.md#when-the-directory-fails",
+    runbook="docs/sign-in.md#when-the-directory-fails",
 )
 GUESSING = Rule(
     name="LdapPasswordGuessing",
@@ -30,6 +30,6 @@ GUESSING = Rule(
     diagnosis="Find the addresses in the audit log, and check whether a sign-in from them succeeded.",
     command="dwctl audit query --since 1h",
     mitigation="Block the addresses in the firewall. Disable any account that was entered, and delete its new keys.",
-    runbook="docs/how-to/ldap.md#sign-in",
+    runbook="docs/sign-in.md#sign-in-sign-in-with-ldap-or-active-directory",
 )
 SECTIONS = {"LDAP": (FAILING, GUESSING)}

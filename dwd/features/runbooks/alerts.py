@@ -19,7 +19,7 @@ RULES = (
         diagnosis="Read the problems that its last dry run found.",
         command="dwctl runbook show {runbook}",
         mitigation="Correct or remove the runbook, or bring back what it names. It is checked again within 5 minutes.",
-        runbook="docs/runbooks.md#scheduled-dry-runs",
+        runbook="docs/drills.md#scheduled-dry-runs",
     ),
 )
 SECTIONS = {"Runbooks": RULES}

@@ -16,7 +16,7 @@ _EXPLAIN = "dwctl slo explain {objective}"
 _DIAGNOSIS = (
     "Check which outages, nodes, buckets and errors consumed the budget, and which events occurred at that time."
 )
-_RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
+_RUNBOOK = "docs/monitoring.md#explain-an-error-budget"
 
 
 def _build_burn_threshold(pair: str, rate: float, windows: str) -> Threshold:

@@ -20,7 +20,7 @@ EMPTIED = Rule(
     diagnosis="Ask the bucket's owner whether it was intended. The command shows its plan, and asks before it acts.",
     command="dwctl undo {bucket} --since {since}",
     mitigation="If it was not intended, stop the client or disable its key, and confirm the undo.",
-    runbook="docs/how-to/undo.md",
+    runbook="docs/trash.md#undo-bad-changes",
     group_by=("bucket",),
     reports_destruction=True,
 )
@@ -41,6 +41,6 @@ SHRINKING = Rule(
     diagnosis="Check how far back the trash reaches, and whether a client writes or overwrites more than usual.",
     command="dwctl trash list",
     mitigation="Restore what you need now. Stop the client, add disks, or shorten `trash.period` for busy buckets.",
-    runbook="docs/how-to/disks.md#space-and-the-trash",
+    runbook="docs/nodes.md#space-and-the-trash",
 )
 SECTIONS = {"Destructive operations": (EMPTIED, SHRINKING)}

@@ -18,7 +18,7 @@ RULES = (
         diagnosis="Check why the upgrade stopped and which release each node runs.",
         command="dwctl upgrade status",
         mitigation="Fix the cause and run `dwctl upgrade resume`, or roll back with `dwctl upgrade rollback`.",
-        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
+        runbook="docs/upgrades.md#upgrade-a-cluster",
         inhibits=(Inhibition(rule="VersionMix"),),
     ),
     Rule(
@@ -38,7 +38,7 @@ RULES = (
         diagnosis="Check whether a rollback is still possible after finalization.",
         command="dwctl upgrade finalize --dry-run",
         mitigation="Finalize the upgrade, or roll it back.",
-        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
+        runbook="docs/upgrades.md#upgrade-a-cluster",
     ),
 )
 SECTIONS = {"Upgrades": RULES}

@@ -20,7 +20,7 @@ RULES = (
         diagnosis="Review the findings, the affected nodes and the fixed versions.",
         command="dwctl security advisories status",
         mitigation="Update the component and restart the nodes, or ignore the finding with a reason and expiry date.",
-        runbook="docs/how-to/vulnerabilities.md#scan-for-vulnerabilities",
+        runbook="docs/security.md#scan-for-vulnerabilities",
     ),
     Rule(
         name="DependencyScanUnknown",
@@ -37,7 +37,7 @@ RULES = (
             "Install a current database on the nodes, or fix their connection to the sources. The nodes retry "
             "automatically."
         ),
-        runbook="docs/how-to/vulnerabilities.md#scan-offline",
+        runbook="docs/security.md#scan-offline",
     ),
 )
 SECTIONS = {"Dependencies": RULES}

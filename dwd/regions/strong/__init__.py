@@ -1,7 +1,7 @@
 """Implements the consistency level `strong`, in which a majority of regions decides each change of each key.
 
 Client requests enter at `writer` and `reader`. Requests from other regions enter at `voter`. See
-docs/design/consistency.md. The package uses these terms:
+docs/regions.md#consistency-and-conflicts. The package uses these terms:
 
 * A strong bucket is a bucket with this consistency level.
 * A `Pact` is a strong bucket's config, and `era` is the number that identifies that config.

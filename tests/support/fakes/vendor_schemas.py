@@ -2,7 +2,7 @@
 
 They are stricter than the vendors in one way: a member that the reference does not name is refused.
 Sources: PagerDuty's OpenAPI document of the Events API v2; OpsGenie's "Alert API"; Slack's Block Kit reference;
-the schema of Adaptive Cards 1.4; Discord's "Execute Webhook" and "Embed Limits"; docs/design/alerting.md.
+the schema of Adaptive Cards 1.4; Discord's "Execute Webhook" and "Embed Limits"; docs/monitoring.md#alerting-design.
 """
 
 from __future__ import annotations

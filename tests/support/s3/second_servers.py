@@ -66,7 +66,7 @@ def program(name: str) -> str:
     """Its path; skips the test where it is not installed."""
     path = Path(shutil.which(name) or PROGRAMS / name)
     if not path.exists():
-        pytest.skip(f"{name} is not on PATH: see docs/testing.md")
+        pytest.skip(f"{name} is not on PATH: see docs/development.md#testing")
     return str(path.absolute())
 
 
@@ -136,7 +136,7 @@ def garage(root: Path) -> Iterator[SecondServer]:
 def ceph(root: Path) -> Iterator[SecondServer]:
     """Runs a monitor, an OSD and the RADOS gateway. The manager, which holds Ceph's telemetry, is not started."""
     if not Ceph.installed():
-        pytest.skip("Ceph is not on PATH: see docs/testing.md")
+        pytest.skip("Ceph is not on PATH: see docs/development.md#testing")
     peer = Ceph(root / "ceph", coded=False)
     try:
         peer.up()

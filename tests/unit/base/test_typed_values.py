@@ -1,4 +1,4 @@
-"""The grammar of docs/values.md, and what is stored of it."""
+"""The grammar of docs/scripting.md#values-and-files, and what is stored of it."""
 
 from __future__ import annotations
 

@@ -29,12 +29,12 @@ def test_each_command_is_listed_under_one_heading(dwctl: Dwctl) -> None:
 
 @pytest.mark.parametrize(
     "topic",
-    ["replace-a-disk", "replace a disk", "docs/how-to/disks.md#replace-a-disk", "docs/how-to/replace-a-disk.md"],
+    ["replace-a-disk", "replace a disk", "docs/nodes.md#replace-a-disk", "docs/how-to/disks.md#replace-a-disk"],
 )
 def test_task_is_shown_alone_by_its_name_or_by_a_current_or_former_path(dwctl: Dwctl, topic: str) -> None:
     text = dwctl("help", *topic.split()).out
-    assert text.startswith("## Replace a disk\n")
-    assert text.count("\n## ") == 0
+    assert text.startswith("### Replace a disk\n")
+    assert text.count("\n### ") == text.count("\n## ") == 0
 
 
 def test_every_listed_topic_can_be_shown(dwctl: Dwctl) -> None:
@@ -49,8 +49,10 @@ def test_unknown_topic_gets_a_suggestion(dwctl: Dwctl) -> None:
 
 
 def test_every_link_of_an_alert_and_every_former_path_leads_to_its_text() -> None:
-    former = [line.split()[1] for line in (manual.FOLDER / "redirects.txt").read_text().splitlines()[1:]]
-    for link in {*former, *(rule.runbook.removeprefix("docs/") for rule in all_rules())}:
+    for former, link in map(str.split, (manual.FOLDER / "redirects.txt").read_text().splitlines()[1:]):
+        assert manual.resolve_topic(f"docs/{former}") == link
+        assert manual.read_markdown(link)
+    for link in {rule.runbook.removeprefix("docs/") for rule in all_rules()}:
         topic = help_command(f"docs/{link}").split()[-1]
         assert topic not in {*main.GROUPS, *main.VERBS}
         assert manual.resolve_topic(topic) == link
@@ -68,7 +70,7 @@ def test_wheel_holds_the_manual(tmp_path: Path) -> None:
     with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
         wheel.extractall(tmp_path / "installed")
     command = [sys.executable, "-m", "dwctl.main", "help", "add-a-disk"]
-    assert subprocess.check_output(command, cwd=tmp_path / "installed").startswith(b"## Add a disk")
+    assert subprocess.check_output(command, cwd=tmp_path / "installed").startswith(b"### Add a disk")
 
 
 @pytest.mark.parametrize(

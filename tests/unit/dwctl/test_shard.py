@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
 
+from dwctl import manual
 from dwd.api.admin.rpc.shards import criteria_table
 from dwd.pb.admin.v1 import jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import shards_pb2 as pb
 from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
-DESIGN = Path(__file__).parents[3] / "docs" / "design" / "shards.md"
+DESIGN = manual.read_markdown(manual.resolve_topic("architecture.md#shards"))
 LOAD = pb.ShardLoad(operations=1_204.2, reads=1_200, writes=4.2, log_bytes=2_048, processor=0.2)
 BUSY = pb.ShardInfo(group=4, start="b/m", leader="n2", voters=["n10", "n2"], objects=1_500, load=LOAD, pressure=1.2)
 
@@ -71,7 +71,7 @@ def test_criteria_in_the_docs_are_those_that_explain_shows(dwctl: Dwctl, node: N
     node.answers["ExplainShardMode"] = pb.ExplainShardModeReply(criteria=criteria_table())
     shown = [line.split("\t") for line in dwctl("shard", "mode", "explain").out.splitlines() if "\t" in line]
     head, *rows = (f"| {' | '.join(cells)} |\n" for cells in shown)
-    assert "".join((head, "| --- " * len(shown[0]) + "|\n", *rows, "\n")) in DESIGN.read_text()
+    assert "".join((head, "| --- " * len(shown[0]) + "|\n", *rows, "\n")) in DESIGN
 
 
 @pytest.mark.parametrize(

@@ -75,12 +75,9 @@ def test_nothing_is_found_when_all_that_is_named_exists(tree: Path, text: str) -
         ("x" * 121, "121 columns"),
     ],
 )
-@pytest.mark.parametrize("page", ["docs/page.md", "docs/design/page.md"])
-def test_page_is_found_when_it_names_what_is_not_there(tree: Path, text: str, what: str, page: str) -> None:
-    (tree / "docs/design").mkdir()
-    (tree / "docs/design/other.md").write_text("")
-    (breach,) = faults(tree, text, page)
-    assert breach.startswith(f"{page}:1: ")
+def test_page_is_found_when_it_names_what_is_not_there(tree: Path, text: str, what: str) -> None:
+    (breach,) = faults(tree, text)
+    assert breach.startswith("docs/page.md:1: ")
     assert breach.endswith(what) or what in breach
 
 
@@ -109,13 +106,13 @@ def test_command_lines_pass_when_they_parse(tree: Path, text: str) -> None:
     ],
 )
 def test_command_line_is_named_when_it_does_not_parse(tree: Path, text: str, fault: str) -> None:
-    (found,) = faults(tree, text, "docs/how-to/page.md")
+    (found,) = faults(tree, text, "docs/page.md")
     assert fault in found
 
 
 def test_page_is_named_when_the_index_does_not_list_it(tree: Path) -> None:
     assert faults(tree, "[other](other.md)", "docs/README.md") == []
-    assert faults(tree, "", "docs/how-to/new.md") == ["docs/README.md:1: it does not list docs/how-to/new.md"]
+    assert faults(tree, "", "docs/new.md") == ["docs/README.md:1: it does not list docs/new.md"]
 
 
 def test_readme_is_held_to_its_links(tree: Path) -> None:

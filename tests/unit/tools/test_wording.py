@@ -21,7 +21,7 @@ def found(root: Path, name: str, text: str) -> list[str]:
         ("dwd/a.py", '\nhint = f"mend the disk of {node}"', "repair"),
         ("dwctl/a.py", '\nhint = "say `--yes` to go on"', "pass"),
         ("dwctl/a.py", '\nhint = "say --yes"', "pass"),
-        ("docs/how-to/a.md", "`a`\nThe S3 door.", "API"),
+        ("docs/a.md", "`a`\nThe S3 door.", "API"),
         ("dwd/a/b.html", "{{ x }}\n<h2>Audit trail</h2>", "audit log"),
         ("deploy/dwd.toml", "\n# Sent anew.", "again"),
     ],

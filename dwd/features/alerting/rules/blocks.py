@@ -45,7 +45,7 @@ RULES = (
             "Bring any of the failed nodes or disks back online, and do not retire them. If that is impossible, "
             "restore the objects from a backup."
         ),
-        runbook="docs/how-to/lost-objects.md#restore-the-lost-objects",
+        runbook="docs/troubleshooting.md#restore-the-lost-objects",
         inhibits=tuple(Inhibition(rule=name) for name in ("BlocksDegraded", "BlocksExposed", "RepairsFailing")),
     ),
     Rule(
@@ -63,7 +63,7 @@ RULES = (
             "Do not restart other nodes. Bring failed nodes and devices back online, or add a node. Use `dwctl "
             "heal pace` to speed up repair."
         ),
-        runbook="docs/how-to/nodes.md#replace-a-dead-node",
+        runbook="docs/nodes.md#replace-a-dead-node",
         inhibits=(Inhibition(rule="BlocksDegraded"),),
     ),
     Rule(
@@ -81,7 +81,7 @@ RULES = (
         diagnosis="Check which node or device is off, and whether repair is progressing.",
         command="dwctl status",
         mitigation="Bring it back online, or replace it. Repair then adds the copies by itself.",
-        runbook="docs/how-to/buckets.md#keep-writing-on-one-node",
+        runbook="docs/buckets.md#keep-writing-on-one-node",
     ),
     Rule(
         name="BlocksDegraded",
@@ -95,7 +95,7 @@ RULES = (
         diagnosis="Check the progress of repair and whether anything blocks it.",
         command="dwctl heal status",
         mitigation="Bring failed nodes and devices back online, or add devices to rebuild the fragments on.",
-        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
+        runbook="docs/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="BlocksUnderprotected",
@@ -111,7 +111,7 @@ RULES = (
         diagnosis="Check the progress of repair, which converts the blocks.",
         command="dwctl heal status",
         mitigation="Bring failed nodes back online, add space, or speed up repair with `dwctl heal pace`.",
-        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
+        runbook="docs/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="RepairsFailing",
@@ -127,7 +127,7 @@ RULES = (
         diagnosis="Check the error of each failed repair.",
         command="dwctl heal list --state parked",  # stored text
         mitigation="Fix the cause, then run `dwctl heal retry --all`.",
-        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
+        runbook="docs/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="FragmentsCorrupt",
@@ -144,7 +144,7 @@ RULES = (
         diagnosis="Identify the device with the corrupt fragments.",
         command="dwctl scrub status",
         mitigation="Scrub the device again. Replace the disk if the scrub finds more corruption.",
-        runbook="docs/how-to/disks.md#scrub-the-disks",
+        runbook="docs/nodes.md#scrub-the-disks",
     ),
     Rule(
         name="WritesWeakened",
@@ -164,6 +164,6 @@ RULES = (
         diagnosis="Find the devices that are down.",
         command="dwctl device list",
         mitigation="Bring the devices back online, or choose a profile that fits the cluster.",
-        runbook="docs/how-to/buckets.md#choose-a-profile",
+        runbook="docs/buckets.md#choose-a-profile",
     ),
 )

@@ -27,7 +27,7 @@ RULES = (
             "Start the nodes, fix the network or free disk space. Use quorum recovery only if the nodes are "
             "permanently lost."
         ),
-        runbook="docs/how-to/quorum.md",
+        runbook="docs/troubleshooting.md#recover-a-lost-quorum",
     ),
     Rule(
         name="GroupsWithoutLeader",
@@ -46,7 +46,7 @@ RULES = (
         mitigation=(
             "Start the missing nodes or fix the network. Use quorum recovery only if the nodes are permanently lost."
         ),
-        runbook="docs/how-to/quorum.md",
+        runbook="docs/troubleshooting.md#recover-a-lost-quorum",
         inhibits=(Inhibition(rule="WorkerFailing"),),
     ),
     Rule(
@@ -64,7 +64,7 @@ RULES = (
         diagnosis="Check which failures would make a group lose quorum.",
         command="dwctl topology tree",
         mitigation="Do not restart other nodes. Bring the missing voters back online, or replace their nodes.",
-        runbook="docs/how-to/nodes.md#replace-a-dead-node",
+        runbook="docs/nodes.md#replace-a-dead-node",
     ),
     Rule(
         name="OneFailureFromDataLoss",
@@ -88,7 +88,7 @@ RULES = (
         diagnosis="Find the node or disk, and run the `dwctl what-if` command that the status prints for it.",
         command="dwctl status",
         mitigation="Bring failed nodes back, give each device a disk of its own, or add a node.",
-        runbook="docs/how-to/plan.md#find-out-what-a-failure-would-cost",
+        runbook="docs/plan.md#find-out-what-a-failure-would-cost",
     ),
     Rule(
         name="LeaderFlapping",
@@ -109,7 +109,7 @@ RULES = (
             "Fix the network link or reduce the load on the node. Meanwhile, use `dwctl failover node` to keep "
             "the node from becoming leader."
         ),
-        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+        runbook="docs/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="FollowerLagging",
@@ -128,7 +128,7 @@ RULES = (
         diagnosis="Find the group and the lagging member, then benchmark that node's disk and network.",
         command="dwctl raft status",
         mitigation="Fix the disk or network link, or move the shard to another node.",
-        runbook="docs/how-to/shards.md#move-a-shard",
+        runbook="docs/nodes.md#move-a-shard",
     ),
     Rule(
         name="LogDiskSlow",
@@ -144,7 +144,7 @@ RULES = (
         diagnosis="Benchmark the disk, and check what else writes to it.",
         command="dwctl debug perf --node {node} --only disk",
         mitigation="Move `data_dir` to a dedicated SSD, or replace the disk.",
-        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+        runbook="docs/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ReplicaBroken",
@@ -160,7 +160,7 @@ RULES = (
         diagnosis="Check why the replica stopped and whether a snapshot transfer is in progress.",
         command="dwctl raft status",
         mitigation="Wait for any snapshot transfer to finish. If the disk is faulty, replace it.",
-        runbook="docs/how-to/disks.md#replace-a-disk",
+        runbook="docs/nodes.md#replace-a-disk",
     ),
     Rule(
         name="MetadataRot",
@@ -178,6 +178,6 @@ RULES = (
         diagnosis="Check the status of the group, then test the machine's memory and disk.",
         command="dwctl raft status {group}",
         mitigation="Replace the faulty hardware. If the group has no other replica, restore from a backup.",
-        runbook="docs/how-to/disks.md#replace-a-disk",
+        runbook="docs/nodes.md#replace-a-disk",
     ),
 )

@@ -20,7 +20,7 @@ RULES = (
         diagnosis="Check the error that the channel returned.",
         command="dwctl alert outbox list --channel {channel}",
         mitigation="Fix the channel's key or address, then retry or drop the failed deliveries.",
-        runbook="docs/how-to/alerting.md#send-alerts-to-a-pager",
+        runbook="docs/monitoring.md#send-alerts-to-a-pager",
         group_by=("channel",),
     ),
 )

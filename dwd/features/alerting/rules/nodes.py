@@ -56,7 +56,7 @@ RULES = (
         ),
         command="dwctl why node/{node}",
         mitigation="Restart the daemon. If the machine is permanently lost, replace the node.",
-        runbook="docs/how-to/nodes.md#replace-a-dead-node",
+        runbook="docs/nodes.md#replace-a-dead-node",
         inhibits=(
             *(Inhibition(rule=name, equal=(NODE,)) for name in _INHIBITED_ON_SAME_NODE),
             *(Inhibition(rule=name) for name in _INHIBITED_CLUSTER_WIDE),
@@ -77,7 +77,7 @@ RULES = (
         ),
         command="dwctl node list",
         mitigation="Switch the copy off, or empty its directories and join it as a new node.",
-        runbook="docs/how-to/nodes.md#stop-a-copy-of-a-node",
+        runbook="docs/nodes.md#stop-a-copy-of-a-node",
     ),
     Rule(
         name="NodeLinkBroken",
@@ -97,7 +97,7 @@ RULES = (
             "Fix the cable, route or firewall. For `small-packets`, set the MTU of both nodes to the path MTU. "
             "The nodes return to the direct link automatically."
         ),
-        runbook="docs/design/network.md",
+        runbook="docs/architecture.md#the-network",
     ),
     Rule(
         name="NodeFull",
@@ -111,7 +111,7 @@ RULES = (
         diagnosis="Run the command below, and check what else uses space on that file system.",
         command="dwctl why node/{node}",
         mitigation="Delete objects or other files, or grow the file system. The node resumes automatically.",
-        runbook="docs/how-to/troubleshooting.md#free-a-full-metadata-disk",
+        runbook="docs/troubleshooting.md#free-a-full-metadata-disk",
         inhibits=(
             Inhibition(rule="NodeFilling", equal=(NODE,)),
             Inhibition(rule="HistoryNotKept", equal=(NODE,)),
@@ -137,7 +137,7 @@ RULES = (
         diagnosis="Run the command below, and check what else uses space on that file system.",
         command="dwctl doctor",
         mitigation="Delete objects or other files, or grow the file system.",
-        runbook="docs/how-to/troubleshooting.md#free-a-full-metadata-disk",
+        runbook="docs/troubleshooting.md#free-a-full-metadata-disk",
     ),
     Rule(
         name="NodeRestarting",
@@ -151,7 +151,7 @@ RULES = (
         diagnosis="Check the node's events, and the last log lines before each restart.",
         command="dwctl events --node {node} --since 1h",
         mitigation="Fix the error shown in the log. If the kernel's OOM killer stops the daemon, add memory.",
-        runbook="docs/how-to/troubleshooting.md#collect-a-support-bundle",
+        runbook="docs/troubleshooting.md#collect-a-support-bundle",
     ),
     Rule(
         name="NodeNotReturned",
@@ -172,7 +172,7 @@ RULES = (
         ),
         command="dwctl failover node {node} --return",
         mitigation="Fail the node back, or put it into maintenance while the work continues.",
-        runbook="docs/how-to/nodes.md#take-a-node-down-for-maintenance",
+        runbook="docs/nodes.md#take-a-node-down-for-maintenance",
     ),
     Rule(
         name="MetricsMissing",
@@ -189,7 +189,7 @@ RULES = (
         ),
         command="dwctl doctor",
         mitigation="Open the port, upgrade the node, resume the worker, or add the node to the scrape targets.",
-        runbook="docs/how-to/install.md#check-an-installation",
+        runbook="docs/install.md#check-an-installation",
     ),
     Rule(
         name="HistoryNotKept",
@@ -203,7 +203,7 @@ RULES = (
         diagnosis="Find the disk error in the node's log, and run the disk checks.",
         command="dwctl doctor",
         mitigation="Free space in `data_dir`, or fix the disk. Recording resumes automatically.",
-        runbook="docs/how-to/install.md#check-an-installation",
+        runbook="docs/install.md#check-an-installation",
     ),
     Rule(
         name="ClockOff",
@@ -217,7 +217,7 @@ RULES = (
         diagnosis="Check the clock offset and the machine's time service.",
         command="dwctl why node/{node}",
         mitigation="Enable time synchronization, for example with `timedatectl set-ntp true`. No restart is needed.",
-        runbook="docs/how-to/install.md#check-an-installation",
+        runbook="docs/install.md#check-an-installation",
     ),
     Rule(
         name="VersionMix",
@@ -236,7 +236,7 @@ RULES = (
         diagnosis="Find the nodes that have not been upgraded.",
         command="dwctl upgrade status",
         mitigation="Start or resume the upgrade, or roll it back.",
-        runbook="docs/how-to/upgrades.md#upgrade-a-cluster",
+        runbook="docs/upgrades.md#upgrade-a-cluster",
     ),
     Rule(
         name="DescriptorsRunningOut",
@@ -256,7 +256,7 @@ RULES = (
         diagnosis="Compare the limit with what the node's settings require.",
         command="dwctl doctor",
         mitigation="Raise `LimitNOFILE` in the systemd unit, and restart the node.",
-        runbook="docs/how-to/install.md#check-an-installation",
+        runbook="docs/install.md#check-an-installation",
     ),
     Rule(
         name="EventLoopSlow",
@@ -274,7 +274,7 @@ RULES = (
         ),
         command="dwctl top --filter {node}",
         mitigation="Spread clients across all nodes, or add gateway workers to the node.",
-        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+        runbook="docs/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ChildProcessSlow",
@@ -293,7 +293,7 @@ RULES = (
         diagnosis="Check whether it is saturating its core, or another process is using the machine's CPU.",
         command="dwctl top --filter {node}",
         mitigation="Spread clients across all nodes, or add gateway workers or devices to the node.",
-        runbook="docs/how-to/serve-s3.md#use-more-cores",
+        runbook="docs/s3.md#use-more-cores",
     ),
     Rule(
         name="GatewayWorkersDying",
@@ -312,7 +312,7 @@ RULES = (
             "If the kernel's OOM killer stops them, run fewer workers or add memory. Otherwise, report a bug with "
             "the node's log."
         ),
-        runbook="docs/how-to/serve-s3.md#use-more-cores",
+        runbook="docs/s3.md#use-more-cores",
     ),
     Rule(
         name="DeviceProcessesDying",
@@ -328,7 +328,7 @@ RULES = (
         diagnosis="List the devices, and check the node's log for the reason each process exited.",
         command="dwctl device list",
         mitigation="If the kernel's OOM killer stops them, add memory. Otherwise, report a bug with the node's log.",
-        runbook="docs/how-to/serve-s3.md#use-more-cores",
+        runbook="docs/s3.md#use-more-cores",
     ),
     Rule(
         name="ShardProcessesDying",
@@ -344,7 +344,7 @@ RULES = (
         diagnosis="Check the node's load, and its log for the reason each process exited.",
         command="dwctl top --filter {node}",
         mitigation="If the node swaps or the OOM killer stops them, add memory. Otherwise, report a bug with its log.",
-        runbook="docs/how-to/serve-s3.md#use-more-cores",
+        runbook="docs/s3.md#use-more-cores",
     ),
     Rule(
         name="WorkerFailing",
@@ -363,7 +363,7 @@ RULES = (
         diagnosis="Check the worker's last error.",
         command="dwctl worker list --node {node}",
         mitigation="Fix the cause. The worker retries within a minute.",
-        runbook="docs/how-to/troubleshooting.md#find-out-why-something-waits",
+        runbook="docs/troubleshooting.md#find-out-why-something-waits",
     ),
     Rule(
         name="WorkerPaused",
@@ -377,6 +377,6 @@ RULES = (
         diagnosis="Check with the operator who paused the worker. If the pause is no longer needed, resume it.",
         command="dwctl worker set {worker} --resume --node {node}",
         mitigation="Resume the worker. To limit its load, consider a slower pace instead of a pause.",
-        runbook="docs/how-to/install.md#check-an-installation",
+        runbook="docs/install.md#check-an-installation",
     ),
 )

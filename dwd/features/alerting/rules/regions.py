@@ -21,7 +21,7 @@ RULES = (
         diagnosis="Check the connectivity between the regions.",
         command="dwctl region health",
         mitigation="Fix the network link. If the region is down, fail it over with `dwctl failover region`.",
-        runbook="docs/how-to/failover.md#fail-over-a-region",
+        runbook="docs/regions.md#fail-over-a-region",
         inhibits=(Inhibition(rule="ReplicationLagging", equal=("region",)),),
     ),
     Rule(
@@ -41,7 +41,7 @@ RULES = (
         diagnosis="Check which buckets are lagging, and whether replication is paused or rate-limited.",
         command="dwctl geo lag",
         mitigation="Resume replication to the region, or raise its limit with `dwctl geo bandwidth`.",
-        runbook="docs/how-to/regions.md#add-a-region",
+        runbook="docs/regions.md#add-a-region",
     ),
     Rule(
         name="RegionBehind",
@@ -60,7 +60,7 @@ RULES = (
             "Resume replication, or raise the sender's limit with `dwctl geo bandwidth`. To accept outdated objects, "
             "run `dwctl region undrain NAME --force` in the region."
         ),
-        runbook="docs/how-to/failover.md#bring-a-region-back-after-an-outage",
+        runbook="docs/regions.md#bring-a-region-back-after-an-outage",
     ),
     Rule(
         name="RpoGuardRefusing",
@@ -79,7 +79,7 @@ RULES = (
             "Fix the network link. To accept more potential data loss meanwhile, relax the RPO with `dwctl geo "
             "consistency`."
         ),
-        runbook="docs/how-to/regions.md#add-a-region",
+        runbook="docs/regions.md#add-a-region",
     ),
     Rule(
         name="ReplicationRefused",
@@ -93,7 +93,7 @@ RULES = (
         diagnosis="Check why each change was rejected.",
         command="dwctl geo dead-letters list --region {region}",
         mitigation="Fix the cause in the other region, then run `dwctl geo dead-letters retry`.",
-        runbook="docs/how-to/regions.md#add-a-region",
+        runbook="docs/regions.md#add-a-region",
     ),
     Rule(
         name="FailoverNotReady",
@@ -114,7 +114,7 @@ RULES = (
         diagnosis="List the findings.",
         command="dwctl failover readiness --to {region}",
         mitigation="Run the command that is shown with each warning. Keep those marked for a lost region until then.",
-        runbook="docs/how-to/failover.md#fail-over-a-region",
+        runbook="docs/regions.md#fail-over-a-region",
     ),
     Rule(
         name="ConditionalWriteLost",
@@ -130,7 +130,7 @@ RULES = (
         diagnosis="List the conflicts.",
         command="dwctl geo conflict list",
         mitigation="Repeat the hidden write through its application, then run `dwctl geo conflict resolve`.",
-        runbook="docs/how-to/failover.md#fail-over-a-region",
+        runbook="docs/regions.md#fail-over-a-region",
     ),
     Rule(
         name="ConflictsWaiting",
@@ -146,7 +146,7 @@ RULES = (
         diagnosis="List the conflicts.",
         command="dwctl geo conflict list",
         mitigation="Run `dwctl geo conflict resolve` for each one, or set an automatic strategy for the bucket.",
-        runbook="docs/how-to/regions.md#add-a-region",
+        runbook="docs/regions.md#add-a-region",
     ),
     Rule(
         name="WebhooksFailing",
@@ -160,7 +160,7 @@ RULES = (
         diagnosis="Check the node logs for the webhook and its response.",
         command="dwctl metrics query dwd.notifying.failed --by node",
         mitigation="Fix the receiver, or remove it from the bucket's notification configuration.",
-        runbook="docs/notifications.md",
+        runbook="docs/s3.md#bucket-notifications",
     ),
     Rule(
         name="NotificationOutboxFilling",
@@ -178,7 +178,7 @@ RULES = (
         mitigation=(
             "Fix the receiver. To gain time, raise `notifications.outbox_bytes_max` or free space on the data disks."
         ),
-        runbook="docs/notifications.md",
+        runbook="docs/s3.md#bucket-notifications",
     ),
     Rule(
         name="NotificationsDropped",
@@ -198,6 +198,6 @@ RULES = (
             "Fix the receiver or raise `notifications.outbox_bytes_max`. Then have the application list the "
             "bucket to catch up."
         ),
-        runbook="docs/notifications.md",
+        runbook="docs/s3.md#bucket-notifications",
     ),
 )

@@ -30,7 +30,7 @@ RULES = (
         diagnosis="Run the command below. The node's log shows the cause of each failed request.",
         command="dwctl why cluster",
         mitigation="Fix the cause. If only this node is affected, remove it from the load balancer.",
-        runbook="docs/how-to/troubleshooting.md#find-out-what-happened",
+        runbook="docs/troubleshooting.md#find-out-what-happened",
     ),
     Rule(
         name="RequestsShed",
@@ -44,7 +44,7 @@ RULES = (
         diagnosis="Check whether clients are spread across all nodes, and what requests are waiting for.",
         command="dwctl top",
         mitigation="Spread the clients across nodes, add gateway workers, or add nodes.",
-        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+        runbook="docs/troubleshooting.md#find-what-is-slow",
     ),
     Rule(
         name="ConnectionsRefused",
@@ -62,7 +62,7 @@ RULES = (
         diagnosis="Compare the limits with the number of clients. All clients behind a proxy share one address.",
         command="dwctl config show {node}",
         mitigation="Raise the limit, or stop the client that is leaking connections.",
-        runbook="docs/how-to/serve-s3.md#use-a-load-balancer",
+        runbook="docs/s3.md#use-a-load-balancer",
     ),
     Rule(
         name="TrafficUnusual",
@@ -78,7 +78,7 @@ RULES = (
         diagnosis="Check which operations and nodes have changed.",
         command="dwctl top",
         mitigation="Contact the application owners. No action is needed if the change is expected.",
-        runbook="docs/how-to/monitoring.md#watch-a-cluster",
+        runbook="docs/monitoring.md#watch-a-cluster",
     ),
     Rule(
         name="CommitsUnusuallySlow",
@@ -99,6 +99,6 @@ RULES = (
         diagnosis="Benchmark the disks and the network, and look for a node that is slower than the others.",
         command="dwctl debug perf",
         mitigation="Fix the disk or network link, or throttle the background work that competes for it.",
-        runbook="docs/how-to/troubleshooting.md#find-what-is-slow",
+        runbook="docs/troubleshooting.md#find-what-is-slow",
     ),
 )

@@ -39,7 +39,7 @@ RULES = (
         diagnosis="Check the renewal error.",
         command="dwctl node show {node}",
         mitigation="Fix the cause, such as an `identity_dir` that is not writable. The node retries automatically.",
-        runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
+        runbook="docs/encryption.md#recover-from-expired-certificates",
     ),
     Rule(
         name="CertificateAboutToEnd",
@@ -56,7 +56,7 @@ RULES = (
         diagnosis="Check the renewal error.",
         command="dwctl node show {node}",
         mitigation="Fix the cause now. After expiry, the node's identity must be recovered manually.",
-        runbook="docs/how-to/certificates.md#recover-from-expired-certificates",
+        runbook="docs/encryption.md#recover-from-expired-certificates",
         inhibits=(Inhibition(rule="CertificateEnding", equal=(NODE,)),),
     ),
     Rule(
@@ -71,7 +71,7 @@ RULES = (
         diagnosis="Check whether this is the CA that currently signs certificates.",
         command="dwctl cluster authority show",
         mitigation="Rotate the CA. If it no longer signs certificates, drop it.",
-        runbook="docs/how-to/certificates.md#rotate-the-certificate-authority",
+        runbook="docs/encryption.md#rotate-the-certificate-authority",
     ),
     Rule(
         name="OperatorCertificateEnding",
@@ -88,7 +88,7 @@ RULES = (
         diagnosis="Check whether the operator still needs access.",
         command="dwctl operator show {operator}",
         mitigation="Ask the operator to run `dwctl operator renew`, or revoke the operator.",
-        runbook="docs/how-to/access.md#add-an-operator",
+        runbook="docs/access.md#add-an-operator",
     ),
     Rule(
         name="VaultUnavailable",
@@ -104,7 +104,7 @@ RULES = (
         diagnosis="Check the last error of the worker `keys.vault`.",
         command="dwctl worker list --node {node}",
         mitigation="Unseal Vault, or replace the credentials with `dwctl keyring vault`.",
-        runbook="docs/how-to/encryption.md#keep-a-named-key-in-vault",
+        runbook="docs/encryption.md#keep-a-named-key-in-vault",
     ),
     Rule(
         name="VaultTokenExpiring",
@@ -118,7 +118,7 @@ RULES = (
         diagnosis="Check which named keys are in Vault.",
         command="dwctl keyring list",
         mitigation="Pass a periodic token or an AppRole to `dwctl keyring vault`.",
-        runbook="docs/how-to/encryption.md#keep-a-named-key-in-vault",
+        runbook="docs/encryption.md#keep-a-named-key-in-vault",
     ),
     Rule(
         name="SignInsRefused",
@@ -136,7 +136,7 @@ RULES = (
         diagnosis="Check the source addresses of the requests.",
         command="dwctl security status",
         mitigation="Update the application's key, or block the address. Rotate any keys that may have leaked.",
-        runbook="docs/how-to/encryption.md#rotate-keys",
+        runbook="docs/encryption.md#rotate-keys",
     ),
     Rule(
         name="AttackSeen",
@@ -157,7 +157,7 @@ RULES = (
         mitigation=(
             "Replace any key that may have leaked. If the client is legitimate, unlock it and add it to the allow-list."
         ),
-        runbook="docs/how-to/attacks.md#respond-to-an-attack",
+        runbook="docs/security.md#respond-to-an-attack",
     ),
     Rule(
         name="DataUnderAttack",
@@ -176,7 +176,7 @@ RULES = (
         diagnosis="Identify the key, and check whether it was locked out.",
         command="dwctl security events --detector {detector}",
         mitigation="Disable the key now, because lockouts expire. Then restore the affected objects.",
-        runbook="docs/how-to/attacks.md#respond-to-an-attack",
+        runbook="docs/security.md#respond-to-an-attack",
     ),
     Rule(
         name="SqlInjectionSeen",
@@ -193,7 +193,7 @@ RULES = (
         diagnosis="Check who sent the queries and whether they were rejected.",
         command="dwctl sql history --suspicious",
         mitigation="Change the application to use query parameters. Revoke any key or token that may have leaked.",
-        runbook="docs/how-to/queries.md#limit-and-watch-queries",
+        runbook="docs/sql.md#limit-and-watch-queries",
     ),
     Rule(
         name="SiemBehind",
@@ -212,6 +212,6 @@ RULES = (
         diagnosis="Check the delivery error.",
         command="dwctl security siem list",
         mitigation="Fix the sink, or add it again with `--replace`. Remove the sink if it is no longer used.",
-        runbook="docs/how-to/audit-log.md#send-the-audit-log-to-a-siem",
+        runbook="docs/compliance.md#send-the-audit-log-to-a-siem",
     ),
 )

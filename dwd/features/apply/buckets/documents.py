@@ -80,7 +80,9 @@ def encode_notifications(entry: model.Bucket) -> bytes:
             run_to_completion(notifications.read_rules(notifications.rules_document(rules)))
         )
     except InvalidArgument as error:
-        raise InvalidField("notifications", explain_without_xml(error), hint="see docs/notifications.md") from None
+        raise InvalidField(
+            "notifications", explain_without_xml(error), hint="see docs/s3.md#bucket-notifications"
+        ) from None
 
 
 def decode_notifications(document: bytes) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Parses a runbook, and reports all of its errors before it runs. docs/runbooks.md describes the language.
+"""Parses a runbook, and reports all of its errors before it runs. docs/drills.md describes the language.
 
 Invariant: an expression may reference only steps that end before the expression's own step begins. Steps therefore
 cannot depend on each other in a cycle, and an expression has the same value on every node and at any time.

@@ -38,11 +38,15 @@ class Failure(Enum):
     """The ways in which a query can fail. Each member's error code is "sql." followed by its name in lowercase."""
 
     EMPTY = ("42601", InvalidArgument, "send one query, such as: select 1")
-    SYNTAX = ("42601", InvalidArgument, "use DuckDB's SELECT syntax; see `dwctl help sql.md`")
+    SYNTAX = ("42601", InvalidArgument, "use DuckDB's SELECT syntax; see `dwctl help the-sql-language`")
     SEVERAL_STATEMENTS = ("42601", InvalidArgument, "send one statement at a time")
     READ_ONLY = ("25006", InvalidArgument, "SQL is read-only; modify objects through S3 or dwctl")
-    NOT_SUPPORTED = ("0A000", InvalidArgument, "see `dwctl help sql.md` for the supported SQL")
-    FORBIDDEN_FUNCTION = ("42501", PermissionDenied, "see `dwctl help sql.md` for the functions that are not allowed")
+    NOT_SUPPORTED = ("0A000", InvalidArgument, "see `dwctl help the-sql-language` for the supported SQL")
+    FORBIDDEN_FUNCTION = (
+        "42501",
+        PermissionDenied,
+        "see `dwctl help the-sql-language` for the functions that are not allowed",
+    )
     TOO_LONG = ("54000", InvalidArgument, "send long lists and strings as parameters")
     TOO_COMPLEX = ("54001", InvalidArgument, "reduce the nesting; use WITH to name the parts")
     INVALID_TEXT = ("22021", InvalidArgument, "send UTF-8 without NUL bytes")
@@ -67,7 +71,7 @@ class Failure(Enum):
     NO_FILES = ("58P01", NotFound, "run `dwctl object list` to see the keys; only ** matches across folders")
     TOO_MANY_FILES = ("54000", InvalidArgument, "use a longer key prefix before the first wildcard")
     FILE_CHANGED = ("40001", Conflict, "run the query again")
-    INJECTION = ("42501", PermissionDenied, "send values as parameters; see `dwctl help sql-secure-patterns.md`")
+    INJECTION = ("42501", PermissionDenied, "send values as parameters; see `dwctl help secure-patterns-for-sql`")
     TIMEOUT = ("57014", DeadlineExceeded, "read fewer files or rows, or ask an admin to raise the time limit")
     CANCELLED = ("57014", InvalidArgument, "")
     OUT_OF_MEMORY = ("53200", InvalidArgument, "read fewer columns or rows, or ask an admin to raise the memory limit")

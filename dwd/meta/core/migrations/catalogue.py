@@ -1,4 +1,4 @@
-"""The ordered list of all schema migrations of Raft groups. docs/design/migrations.md says how to add one."""
+"""The ordered list of all schema migrations of Raft groups. docs/upgrades.md#format-migrations says how to add one."""
 
 from __future__ import annotations
 

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from dwctl import manual
 from dwd.base.machine import Fallback
 from dwd.blocks.isal import PyeclibMath
 from dwd.features.diagnosis.core.checks.fast_paths import EFFECTS
@@ -67,6 +68,6 @@ def test_file_system_is_probed_once_and_keeps_no_file(tmp_path: Path, monkeypatc
 
 
 def test_doctor_knows_the_cost_of_every_fallback_and_the_manual_lists_it() -> None:
-    page = (Path(__file__).parents[4] / "docs/platforms.md").read_text()
+    page = manual.read_markdown(manual.resolve_topic("platforms"))
     assert set(EFFECTS) == set(Fallback)
     assert [fallback for fallback in Fallback if f"| `{fallback}` |" not in page] == []

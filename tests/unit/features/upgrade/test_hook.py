@@ -9,6 +9,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from dwctl import manual
 from dwd.base.errors import DwError
 from dwd.base.releases import Release
 from dwd.features.upgrade.hook import HookSwitcher
@@ -55,7 +56,7 @@ def test_example_hook_switches_unless_the_request_has_expired(
     tmp_path: Path, expires: dict[str, str], code: int
 ) -> None:
     """A runner of release 1.1 does not set the variable."""
-    page = (Path(__file__).parents[4] / "docs/how-to/manual-upgrades.md").read_text()
+    page = manual.read_markdown(manual.resolve_topic("manual-upgrades"))
     example = page[page.index("# dwd-switch NODE") :].partition("```")[0]
     for name, script in {"ssh": 'exec sh -c "$4"', "sudo": "echo switched", "hook": example}.items():
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")

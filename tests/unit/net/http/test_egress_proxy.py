@@ -350,5 +350,7 @@ def test_no_other_module_has_an_http_client():
         for path, text in sources.items()
         if any(word in text for word in words) and client.search(text)
     }
-    clients.remove("dwd/objects/s3client/roles.py")  # botocore fetches the keys of roles; see docs/how-to/proxy.md
+    clients.remove(
+        "dwd/objects/s3client/roles.py"
+    )  # botocore fetches the keys of roles; see docs/buckets.md#use-a-proxy-or-a-private-ca
     assert clients == {"dwd/net/http/egress.py", "dwctl/console_client.py", "dwctl/dev/cluster.py"}

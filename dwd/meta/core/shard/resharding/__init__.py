@@ -1,1 +1,1 @@
-"""The commands, queries and database changes that split and merge shards (docs/design/shards.md)."""
+"""The commands, queries and database changes that split and merge shards (docs/architecture.md#shards)."""
