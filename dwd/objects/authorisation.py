@@ -228,7 +228,7 @@ async def load_bucket_access(
     if caller.rights is None and (caller.admin or row.owner == caller.user):
         documents = context.rules.documents(bucket)
         if not documents or (POLICY not in documents and OWNERSHIP not in documents):
-            return BucketAccess(row=row, caller=caller, rules=None)
+            return BucketAccess(row=row, caller=caller, rules=None, view=context.meta.view)
     return BucketAccess(
         row=row,
         caller=add_node_facts(context, caller),

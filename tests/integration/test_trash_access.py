@@ -96,6 +96,12 @@ def test_next_user_of_a_name_neither_sees_nor_restores_the_leavers_files(company
     assert statuses == [404, 200]
     assert restore_folder(ann, page) == 200
     assert [row["Key"] for row in company.s3.list_objects_v2(Bucket="shared")["Contents"]] == ["ann/notes"]
+    company.do("user", "delete", "ann", "--yes")
+    company.do("user", "create", "ann")
+    company.do("bucket", "set", "shared", "--owner=ann")
+    put_and_delete(company, "ann/draft")
+    html = company.sign_in(company.create_key()).get(page).html
+    assert ("draft" in html, "payslip" in html) == (True, False)
 
 
 def test_removing_protection_waits_on_every_route(company, tmp_path):
