@@ -79,6 +79,12 @@ class Site:
         runs = count_runs()
         until(f"{worker} has run", lambda: count_runs() > runs + 1)
 
+    def read_settled_free_bytes(self) -> int:
+        """Waits until dropped entries are collected. Until then, they are neither trash nor free."""
+        until("all is collected", lambda: self.ask("status")["redundancy"]["gc_pending"] == 0, seconds=WRITE_SECONDS)
+        self.wait_for_rounds("trash.space")
+        return int(self.ask("status")["usable_capacity"]["free_bytes"])
+
     def draw_large(self) -> bytes:
         noise, zeros = self.rng.randbytes(self.rng.randint(2 * MIB, 6 * MIB)), bytes(4 * MIB)
         return self.rng.choice((noise, zeros + noise, noise[: 4 * MIB] + zeros))
@@ -181,15 +187,14 @@ def take_space(site: Site, path: Path, size: int) -> None:
 
 def check_free_space(site: Site, s3: Any, churners: list[str]) -> None:
     """Writes nine tenths of what `status` calls free. Without the trash, no more than another fifth may be free."""
-    promised, body = site.ask("status")["usable_capacity"]["free_bytes"], site.rng.randbytes(FILL_BYTES)
+    promised, body = site.read_settled_free_bytes(), site.rng.randbytes(FILL_BYTES)
     site.create_bucket("fill", "filler")
     count = int(0.9 * promised) // FILL_BYTES
     for number in range(count):
         put(s3, "fill", str(number), body)
     for purge in site.pool.map(lambda bucket: site.cluster.dwctl("trash", "purge", bucket, "--yes"), churners):
         purge.exits(0, 3)  # eviction may have left nothing
-    site.wait_for_rounds("trash.space")
-    left = site.ask("status")["usable_capacity"]["free_bytes"]
+    left = site.read_settled_free_bytes()
     print(f"MiB: {promised // MIB} promised, {count * FILL_BYTES // MIB} written, {left // MIB} left")  # noqa: T201
     assert count * FILL_BYTES + left <= 1.1 * promised
 

@@ -68,14 +68,18 @@ class Evictor:
     async def evict(
         self, weigh: Callable[[], Weights], excess: int, spared: Collection[BucketId], *, of_blocks: bool, is_full: bool
     ) -> Counter[Place]:
-        """Drops entries that weigh about `excess`, and returns the weight that each place lost."""
+        """Drops entries that weigh about `excess`, and returns the weight that each place lost.
+
+        What other nodes drop meanwhile counts too, because they see the same shortage.
+        """
+        goal = sum(weigh().values()) - excess
         now, lost, failed = self._clock.monotonic(), Counter[Place](), set[GroupId]()
         self._outages = {group: times for group, times in self._outages.items() if now < times[1] + DOUBT_SECONDS}
         for _ in range(COMMANDS_MAX):
             gone = {group for group in failed if is_full and now >= self._outages[group][0] + OUTAGE_SECONDS}
             weights = {place: weight for place, weight in weigh().items() if place.bucket_id not in spared}
             weights = {place: weight for place, weight in weights.items() if place.group not in gone}
-            if not any(weights.values()) or lost.total() >= excess:
+            if not any(weights.values()) or lost.total() >= excess or sum(weigh().values()) <= goal:
                 break
             totals = self._survey.map_totals()
             claim = choose_claim(self._list_claims(weights, totals))

@@ -190,6 +190,7 @@ class TrashSpaceWorker:
             weight=weight,
             scale=used / stored,
             released=sum(report.released for report in reports),
+            dropped=self._survey.dropped_bytes,
             is_settled=not any(shard.is_collecting for shard in self._survey.shards.values()),
         )
 

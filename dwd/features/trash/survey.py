@@ -53,6 +53,8 @@ class Survey:
         self._meta, self._clock = context.meta, context.clock
         self._reading = asyncio.Semaphore(READS_AT_ONCE)
         self.shards: dict[GroupId, ShardSurvey] = {}
+        self.dropped_bytes = 0
+        """A counter that estimates the bytes in blocks that have left the trash. New deletions do not hide them."""
 
     def list_totals(self) -> list[TrashTotal]:
         return [total for shard in self.shards.values() for total in shard.trash]
@@ -143,6 +145,8 @@ class Survey:
             more = totals.more
         counts = await read(group, GetCounts(), deadline=self._deadline())
         if group in self._meta.shards() and (group not in self.shards or self.shards[group].read_at <= now):
+            if group in self.shards:
+                self.dropped_bytes += estimate_dropped_bytes(self.shards[group].trash, trash, self._clock.unix_ms())
             self.shards[group] = ShardSurvey(
                 position=position,
                 read_at=now,
@@ -164,6 +168,17 @@ class Survey:
 
 
 get_survey = per_node(Survey)
+
+
+def estimate_dropped_bytes(before: Iterable[TrashTotal], after: Iterable[TrashTotal], now_ms: int) -> int:
+    """Tells by the age of each bucket's oldest entry what it has lost, as if its entries had come at an even rate."""
+    oldest = {(total.bucket, total.created): stamp_ms(total.oldest) for total in after if total.entries}
+    dropped = 0
+    for total in before:
+        age_ms = max(1, now_ms - stamp_ms(total.oldest))
+        lost_ms = oldest.get((total.bucket, total.created), now_ms) - stamp_ms(total.oldest)
+        dropped += total.block_bytes * min(max(0, lost_ms), age_ms) // age_ms
+    return dropped
 
 
 def compute_reach_seconds(totals: Iterable[TrashTotal], now_ms: int) -> float:

@@ -18,7 +18,7 @@ from dwd.api.admin.context import DeviceReport
 from dwd.api.admin.rpc import protection
 from dwd.base import subjects
 from dwd.base.errors import NoSpace, OutcomeUnknown, Unavailable
-from dwd.base.ids import DeviceId, NodeId
+from dwd.base.ids import DeviceId, NodeId, stamp_from_unix_ms
 from dwd.base.instants import parse_time
 from dwd.base.limits import disk_reserve_bytes
 from dwd.base.units import DAY_MS, GIB, KIB, MIB
@@ -30,12 +30,13 @@ from dwd.features.trash.api import add_trash
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
 from dwd.features.trash.core.headroom import DiskSpace, Headroom
 from dwd.features.trash.disks import LocalDisks
+from dwd.features.trash.survey import estimate_dropped_bytes
 from dwd.meta.core.control.commands import CreateUser, Holder, Quota, SetQuota, SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.control.records import table
 from dwd.meta.core.shard.commands import AckGc
 from dwd.meta.core.shard.queries import GcPage
-from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash
+from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash, TrashTotal
 from dwd.meta.disk import reclaiming
 from dwd.meta.store.databases import Databases
 from dwd.meta.trash import buckets
@@ -305,6 +306,17 @@ async def test_next_bucket_gives_way_when_the_largest_lies_on_other_devices(site
         await site.run(worker, elsewhere="aaa")
     assert site.free > 1
     assert 3 in await site.list_trash()
+
+
+def test_step_of_another_node_is_awaited_although_new_deletions_hide_it() -> None:
+    before = TrashTotal(bucket="a", created=1, entries=9, size=GIB, block_bytes=GIB, meta_bytes=0, oldest=0)
+    dropped = estimate_dropped_bytes([before], [replace(before, oldest=stamp_from_unix_ms(DAY_MS))], 8 * DAY_MS)
+    assert dropped == GIB // 8
+    headroom, space = Headroom(), DiskSpace(room=GIB, used=GIB, wanted=GIB, weight=GIB, released=0)
+    assert not headroom.plan_step(space, 0)
+    short = replace(space, room=0, dropped=dropped, is_settled=False)
+    assert not headroom.plan_step(short, 1)
+    assert headroom.plan_step(replace(short, released=dropped), 2)
 
 
 def test_wait_for_a_stalled_collection_is_bounded() -> None:

@@ -48,6 +48,8 @@ class DiskSpace:
     """The bytes of this disk for each byte that the shards count."""
     released: int
     """A counter of the bytes that were deleted from the disk. Unlike `room`, it does not depend on writers."""
+    dropped: int = 0
+    """A counter that estimates the weight that has left the trash, whichever node dropped it."""
     is_settled: bool = True
     """Whether no deleted data is on its way to `released`."""
 
@@ -114,10 +116,12 @@ class Headroom:
     def plan_step(self, space: DiskSpace, now: float) -> int:
         """Records a measurement, and returns the weight that the trash should lose now."""
         last, self._last = self._last or space, space
+        lost = max(last.weight - space.weight, space.dropped - last.dropped)
         if self._step is not None:
+            lost = 0 if self._step.before is last else lost
             self._finish_step(self._step, space, now)
-        elif not space.is_settled and (last.weight - space.weight) * space.scale > space.step_bytes / 4:
-            self.begin_step(last, last.weight - space.weight, now)  # another node's, or a purge
+        if self._step is None and not space.is_settled and lost * space.scale > space.step_bytes / 4:
+            self.begin_step(last, lost, now)  # another node's, or a purge
         self._room_max = max(self._room_max, space.room) if space.trash else space.room
         if self._step is not None or not space.trash or space.spare < SPARE_BYTES_MIN:
             return 0
