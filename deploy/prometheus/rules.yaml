@@ -1178,7 +1178,7 @@ groups:
       summary: Many LDAP sign-ins are refused
       description: Somebody may be trying common passwords on many accounts. A weak password may be found. First sign-ins from the same address may have to wait.
       command: dwctl audit query --since 1h
-      runbook: docs/sign-in.md#sign-in-sign-in-with-ldap-or-active-directory
+      runbook: docs/sign-in.md#wrong-directory-passwords
 - name: 'dwd: destructive operations'
   rules:
   - alert: ProtectionRemoved

@@ -30,6 +30,6 @@ GUESSING = Rule(
     diagnosis="Find the addresses in the audit log, and check whether a sign-in from them succeeded.",
     command="dwctl audit query --since 1h",
     mitigation="Block the addresses in the firewall. Disable any account that was entered, and delete its new keys.",
-    runbook="docs/sign-in.md#sign-in-sign-in-with-ldap-or-active-directory",
+    runbook="docs/sign-in.md#wrong-directory-passwords",
 )
 SECTIONS = {"LDAP": (FAILING, GUESSING)}
