@@ -1,5 +1,5 @@
 # Fails on a known vulnerability that is high or critical, and where the sources could not all be asked.
-# docs/security.md#intrusion-detection-and-the-supply-chain says how it judges. It runs weekly too, because advisories appear without a change of ours.
+# docs/security.md#vulnerability-scans says how it judges. It runs weekly too, because advisories appear without a change of ours.
 name: security-scan
 
 on:

@@ -1,7 +1,7 @@
 """Attacks on a real node, by the categories of the OWASP Top 10 (2025) and the OWASP API Security Top 10 (2023).
 
 A test's name begins with its category: `pytest tests/integration/test_owasp.py -k a05`. After each attack the victim
-must still read her object. docs/security.md#the-threat-model names the tests of what one node cannot show.
+must still read her object. docs/security.md#the-threat-model has the other threats.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Exports the audit log as a stream of bytes. docs/compliance.md#the-audit-log-design describes the formats."""
+"""Exports the audit log as a stream of bytes. docs/compliance.md#export-formats describes the formats."""
 
 from __future__ import annotations
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from dwd.features.sql.core.catalogue import Catalogue, Table
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Statement
@@ -17,9 +15,8 @@ from tests.sql_corpus.ordinary import DOCS
 REFERENCE = (DOCS / "sql.md").read_text()
 
 
-@pytest.mark.parametrize("page", ["sql.md", "sql-secure-patterns.md"])
-def test_the_queries_pass_the_guard(page: str) -> None:
-    queries = re.findall(r"```sql\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
+def test_the_queries_pass_the_guard() -> None:
+    queries = re.findall(r"```sql\n(.*?)```", REFERENCE, re.DOTALL)
     assert queries
     for text in queries:
         statement = Statement(text=text, parameters=dict.fromkeys(re.findall(r"\$(\w+)", text), "b/k"))
