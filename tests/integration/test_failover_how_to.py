@@ -11,7 +11,7 @@ import pytest
 from dwctl import manual
 from tests.support.daemons.federation import federation
 
-HOW_TO = manual.read_markdown(manual.resolve_topic("regions.md#failover"))
+HOW_TO = manual.read_markdown(manual.resolve_topic("regions.md#outages-and-failover"))
 README = Path(__file__).parents[2] / "README.md"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 

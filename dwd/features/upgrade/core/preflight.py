@@ -1,7 +1,7 @@
 """Decides whether an upgrade may begin. Each pre-flight check is a pure function of previously gathered facts.
 
 Invariant: a check fails if its facts could not be gathered. An operator can waive some failed checks. These are the
-checks where the operator may have better information, or may accept the risk (docs/upgrades.md#upgrades-design).
+checks where the operator may have better information, or may accept the risk (docs/upgrades.md#how-upgrades-work).
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Data means objects and accounts (users, access keys and buckets). A witness region only votes and stores no objects, so
 it is not allowed to change this list.
 
-Source: docs/regions.md#regions-design.
+Source: docs/regions.md#how-regions-work.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Detects that this region's disks were rolled back, and catches the region up. See docs/regions.md#regions-design."""
+"""Detects that this region's disks were rolled back, and catches the region up. See docs/regions.md."""
