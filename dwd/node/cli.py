@@ -177,13 +177,18 @@ def join(
         str, typer.Argument(help="Token from `dwctl node join-token`, or - to read it from standard input.")
     ],
     config: ConfigOption = None,
+    s3: Annotated[str, typer.Option(help="Address for S3 clients, to be written to the settings file.")] = "",
     as_json: JsonFlag = False,
 ) -> None:
-    """Join this machine to the cluster that issued the token. Does not start the daemon. Safe to repeat."""
+    """Join this machine to the cluster that issued the token. Does not start the daemon. Safe to repeat.
+
+    If the settings name no listen.grpc, the file gets the address from which this machine reaches the cluster.
+    """
     with speed_up_imports():
         from dwd.base.ids import hex_id
         from dwd.node.config.load import load
         from dwd.node.setup.join import join as join_cluster
+        from dwd.node.setup.join import prepare_machine
         from dwd.runtime.clock import SystemClock, SystemRng
 
     settings = load(config, os.environ)
@@ -192,6 +197,7 @@ def join(
     except OSError as error:
         message = f"cannot read a token from standard input: {error.strerror}"
         raise InvalidArgument("token.malformed", message, hint="create one with `dwctl node join-token`") from None
+    settings = prepare_machine(settings, config, os.environ, text, s3=s3, clock=SystemClock())
     identity = asyncio.run(join_cluster(settings, text, clock=SystemClock(), rng=SystemRng()))
     facts = {"cluster_id": identity.cluster_id, "node_id": hex_id(identity.node_id), "name": identity.node_name}
     option = f" --config {quote_for_shell(config)}" if config else ""

@@ -102,6 +102,7 @@ class NodeRegions:
     """Starts the listener for other regions, if one is configured. Raises Unavailable if the port is taken."""
     require_current_regions: Callable[[], Awaitable[None]]
     """Raises VersionRefused if this node starts this release for the first time, beside a region that is too old."""
+    _advertise: Address
     _address = ""
     _routes: RouteFinder | None = None
 
@@ -264,6 +265,7 @@ class NodeRegions:
                 _require_current_regions, node_context.identity.node_id, view, versioned
             )
             regions.listen = partial(regions._listen_once_upgraded, links, listen)
+            regions._advertise = node_context.settings.advertise
             yield regions
 
     async def _listen_once_upgraded(self, links: GrpcLinks, address: Address | None) -> None:
@@ -278,8 +280,8 @@ class NodeRegions:
         port = await links.start()
         if address is not None and self._routes is not None:
             self._routes.listener = replace(address, port=port)
-        if address is not None and not address.is_wildcard:
-            self._address = str(replace(address, port=port))
+        if address is not None and not (address.is_wildcard and self._advertise.is_loopback):
+            self._address = str(replace(self._advertise if address.is_wildcard else address, port=port))
 
     def start(self, jobs: JobStore | None = None) -> None:
         """Starts the workers once this cluster is in a federation.

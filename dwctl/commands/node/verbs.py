@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,6 +13,7 @@ from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document, cluster_status
 from dwctl.tables import Column, format_utc, table
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, format_duration, natural_sort_key
@@ -24,6 +26,7 @@ app.add_typer(node_maintenance.app)
 
 GROUPS_NAMED_MAX = 12
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Node name or ID.")]
+MinutesOption = Annotated[int, typer.Option(min=1, max=1_440, help="Minutes until the token expires.")]
 
 
 @app.command("list", epilog="Example: dwctl node list")
@@ -142,7 +145,7 @@ def _describe_node(
 def join_token(
     client: Client,
     sink: Output,
-    minutes: Annotated[int, typer.Option(min=1, max=1_440, help="Minutes until the token expires.")] = 60,
+    minutes: MinutesOption = 60,
 ) -> None:
     """Create a join token for one new node. Run `dwd join TOKEN` on that node."""
     reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
@@ -151,6 +154,46 @@ def join_token(
         f"valid for one node until {format_utc(reply.expires_unix_ms)}\nnext, on the new node: dwd join TOKEN "
         "--config FILE, then dwd run --config FILE"
     )
+
+
+@app.command(epilog="Example: dwctl node invite /srv/disk1 /srv/disk2")
+def invite(
+    client: Client,
+    sink: Output,
+    directories: Annotated[
+        list[str] | None, typer.Argument(help="One directory for each disk. Without any, the Debian package joins.")
+    ] = None,
+    image: Annotated[str, typer.Option(help="Join in a container of this image.")] = "",
+    minutes: MinutesOption = 60,
+) -> None:
+    """Print the one command that joins a machine or container, and starts it."""
+    if not all(path.startswith("/") for path in directories or ()) or (image and not directories):
+        hint = "for example: dwctl node invite /srv/disk1"
+        raise InvalidArgument("dwctl.directories", "give an absolute path for each disk of the new node", hint=hint)
+    model = next((node for node in cluster_status(client).nodes if not _is_loopback(node.grpc)), None)
+    if model is None:
+        hint = "first run `dwctl node open ADDRESS`, with the address at which they reach this one"
+        raise Conflict("node.not_open", "other machines cannot reach this store", hint=hint)
+    reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
+    s3 = model.s3 if _is_loopback(model.s3) else f":{model.s3.rpartition(':')[2]}"
+    command = _format_join_command(reply.token, directories or [], image, s3)
+    sink.print_result(as_document(reply) | {"command": command}, command)
+    sink.note(f"run it on the new machine before {format_utc(reply.expires_unix_ms)}; it admits one node")
+
+
+def _is_loopback(address: str) -> bool:
+    return address.startswith(("127.", "[::1]:", "localhost:"))
+
+
+def _format_join_command(token: str, directories: list[str], image: str, s3: str) -> str:
+    if not directories:
+        join = shlex.join(("dwd", "join", "--config", "/etc/dwd/dwd.toml", "--s3", s3, token))
+        return f"{join} && systemctl enable --now dwd"
+    program = ["dwd"]
+    if image:
+        program = ["docker", "run", "--detach", "--name", "dwd", "--network", "host", "--restart", "unless-stopped"]
+        program += ("--stop-timeout", "60", *(f"--volume={path}:{path}" for path in directories), image)
+    return shlex.join((*program, "server", *directories, "--address", s3, "--join", token))
 
 
 @app.command(epilog="Example: dwctl node drain n2 --dry-run")

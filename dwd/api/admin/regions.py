@@ -45,10 +45,7 @@ async def resolve_own_endpoints(context: AdminContext, given: tuple[str, ...], *
         raise InvalidArgument(
             "federation.no_endpoint",
             "this region has no endpoint that other regions can connect to",
-            hint=(
-                "set `regions` in the [listen] section on some nodes, restart them, and pass their addresses with "
-                "--endpoint"
-            ),
+            hint="run `dwctl node open ADDRESS`, or set `regions` in the [listen] section and pass --endpoint",
         )
     endpoints, probe = given or (context.regions.address(),), context.regions.knock
     config_changes.check_endpoints(endpoints)

@@ -89,18 +89,19 @@ def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet:
 
 def _print_welcome(folder: Path, settings: Settings, desired: DesiredState) -> None:
     from dwd.node.setup.quickstart import ENV, local_s3_url
+    from dwd.runtime.portable import exists
 
-    protection = (
-        "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
-        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`"
-        if len(settings.devices) == 1
-        else f"This node has {len(settings.devices)} devices. `dwctl cluster status` says what a failure would cost."
+    paragraphs = [f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}"]
+    if settings.advertise.is_loopback and len(settings.devices) == 1:
+        paragraphs.append(
+            "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost."
+        )
+    paragraphs.append(
+        "`dwctl cluster status` says what a failure would cost. To add disks, nodes or a standby: `dwctl help grow`"
     )
-    print_line(
-        f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}\n\n{protection}\n\n"
-        f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n"
-        "  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
-        "Press Ctrl-C to stop the store. Run the same command to start it again."
-    )
+    if exists(folder / ENV):  # a node that has joined has no keys of its own
+        commands = (f". {quote_for_shell(folder / ENV)}", "aws s3 mb s3://photos", "dwctl cluster status")
+        paragraphs.append("\n  ".join(("In another terminal:", *commands)))
+    print_line("\n\n".join((*paragraphs, "Press Ctrl-C to stop the store. Run the same command to start it again.")))
     if desired.volumes:  # Testcontainers and scripts wait for this line of MinIO
         print_line(f"\nAPI: {local_s3_url(settings)}")

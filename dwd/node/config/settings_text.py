@@ -1,10 +1,11 @@
-"""Renames sections and keys in the text of a settings file. Comments, order and values stay as people wrote them."""
+"""Sets and renames keys in the text of a settings file. Comments, order and the rest stay as people wrote them."""
 
 from __future__ import annotations
 
+import json
 import re
 from codecs import BOM_UTF8
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,44 @@ from dwd.runtime.private_files import rewrite
 
 OCCURRENCES_MAX = 1_000
 _PROBE = "dwd_renaming_probe"
+_HEADER = re.compile(r"\s*(\[\[?)\s*(\w+)\s*\]")
+_ASSIGNMENT = re.compile(r"\s*([\w.]+)\s*=")
+
+
+def list_toml_values(text: str) -> dict[str, object]:
+    """Returns the values by names like "s3.region" or "device[0].path". Raises InvalidArgument for invalid TOML."""
+    values: dict[str, object] = {}
+    for section, content in _parse(text).items():
+        rows = enumerate(content) if isinstance(content, list) else ()
+        for table, row in {f"{section}[{index}]": row for index, row in rows}.items() or [(section, content)]:
+            values |= {f"{table}.{key}": row[key] for key in row} if isinstance(row, dict) else {table: row}
+    return values
+
+
+def list_commented_keys(text: str, comment: str) -> list[str]:
+    """Returns the names of the values that `set_toml_values` has written with this comment."""
+    return [name for _, name, line in _scan(text) if name and line.endswith(f"# {comment}")]
+
+
+def set_toml_values(text: str, values: Mapping[str, str], *, comment: str = "") -> str:
+    """Returns the text with these values, named as by `list_toml_values`. An empty value removes its key.
+
+    Raises InvalidArgument if the text is not valid TOML, or has a form that cannot be edited line by line.
+    """
+    for name, value in values.items():
+        expected = {**list_toml_values(text), name: value}
+        if not value:
+            del expected[name]
+        assignment = f"= {json.dumps(value, ensure_ascii=False)}{comment and f'  # {comment}'}" if value else ""
+        text = _set_line(text, name, assignment)
+        try:
+            is_set = list_toml_values(text) == expected
+        except InvalidArgument:
+            is_set = False
+        if not is_set:
+            message = f"cannot set {name} in dwd.toml because of how the file is written"
+            raise InvalidArgument("config.not_set", message, hint="write each key on one line, below its [section]")
+    return text
 
 
 def rename_keys_in_file(path: Path, names: Iterable[tuple[str, str]]) -> None:
@@ -41,6 +80,34 @@ def find_parent_table(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], 
     section, _, name = path.rpartition(".")
     holder = tree.get(section) if section else tree
     return holder if isinstance(holder, dict) else {}, name
+
+
+def _scan(text: str) -> Iterator[tuple[str, str, str]]:
+    """Yields each line's table, the name of the value that it sets, if any, and the line."""
+    table, rows = "", 0
+    for line in text.removesuffix("\n").split("\n"):
+        if header := _HEADER.match(line):
+            table = header[2]
+            if header[1] == "[[":
+                table, rows = f"{table}[{rows}]", rows + 1
+        key = _ASSIGNMENT.match(line)
+        yield table, f"{table}.{key[1]}".removeprefix(".") if key else "", line
+
+
+def _set_line(text: str, name: str, assignment: str) -> str:
+    tables, names, lines = map(list, zip(*_scan(text), strict=True))
+    table, _, key = name.rpartition(".")
+    if name in names:
+        index = names.index(name)
+        lines[index : index + 1] = [f"{key if tables[index] else name} {assignment}"] if assignment else []
+    elif assignment and table in tables:
+        last = max((index for index, other in enumerate(names) if other and tables[index] == table), default=None)
+        index = tables.index(table) if last is None or lines[last].rstrip().endswith("[") else last
+        lines.insert(index + 1, f"{key} {assignment}")
+    elif assignment:
+        section, is_row, _ = table.partition("[")
+        lines += ["", f"[[{section}]]" if is_row else f"[{section}]", f"{key} {assignment}"]
+    return "\n".join(lines) + "\n"
 
 
 def _rename(text: str, former: str, new: str) -> str:

@@ -55,6 +55,11 @@ async def set_given_key(context: AdminContext, folder: Path, settings: Settings,
     await asyncio.to_thread(_record_key, folder, settings, key, digest)
 
 
+def note_given_key(cluster: str, folder: Path, settings: Settings, key: AccessKey) -> None:
+    """Records the variables of a node that joins, so that its first start does not take them for a change."""
+    _record_key(folder, settings, key, _compute_digest(cluster, key))
+
+
 async def _replace_key(context: AdminContext, former_id: str, key: AccessKey, *, is_current: bool) -> None:
     """Stores the key with the limits and the children of the former one, in one command. It can be repeated."""
     view = context.meta.view

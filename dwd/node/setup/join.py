@@ -7,7 +7,10 @@ The identity is written last, which completes the join.
 from __future__ import annotations
 
 import json
+import os
+from collections.abc import Mapping
 from dataclasses import field
+from pathlib import Path
 
 from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc.join_client import ask_to_join
@@ -24,11 +27,14 @@ from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.tokens import cluster_of_token, decode_token
 from dwd.net.pki.trust import authority_names
+from dwd.node.config.drafts import change_config, list_joining_values
 from dwd.node.config.settings import Settings
+from dwd.node.data_dir.ownership import become_owner
 from dwd.node.data_dir.paths import paths_of, save_peers
 from dwd.node.membership.removal import require_not_removed
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
+from dwd.runtime.config.values import Address
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 
@@ -41,6 +47,29 @@ class _Pending:
     request: bytes
     key: bytes = field(repr=False)
     sealing: NodeKeyPair = field(repr=False)
+
+
+def find_peer(token_text: str, clock: Clock) -> Address:
+    """Returns the address of the node that issued the token. Raises InvalidArgument."""
+    return Address.parse(decode_token(token_text, clock=clock).addresses[0])
+
+
+def prepare_machine(
+    settings: Settings, config: Path | None, environment: Mapping[str, str], token_text: str, *, s3: str, clock: Clock
+) -> Settings:
+    """Writes the addresses of a node that is about to join, and returns its settings.
+
+    Root then becomes the owner of the node's directory, so that the service can read the identity. Raises whatever
+    `change_config` and `become_owner` raise.
+    """
+    values = {"listen.s3": s3} if s3 else {}
+    if not identities.exists(settings.node.identity_dir):
+        values |= list_joining_values(settings, find_peer(token_text, clock))
+    if values:
+        settings = change_config(config, values, environment)
+    if os.geteuid() == 0 and portable.is_dir(home := settings.node.identity_dir.parent):
+        become_owner(home)
+    return settings
 
 
 async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -> Identity:

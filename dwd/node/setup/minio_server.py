@@ -1,33 +1,38 @@
-"""Writes the dwd.toml of `dwd server`. Every start does, because MinIO's options may change between starts."""
+"""Brings the options of `dwd server` into the store's dwd.toml. Every start does, because they may change.
+
+Invariant: a start changes only the lines that carry its comment, and those that an option sets now.
+"""
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.errors import DwError, InvalidArgument, SafetyRefused
 from dwd.base.user_files import read_keys, read_text
 from dwd.net.http.reserved_port import list_reserved_ports
 from dwd.node.config.check import check_listeners
+from dwd.node.config.drafts import list_joining_values, load_draft
 from dwd.node.config.faults import build_config_error
+from dwd.node.config.settings_text import list_commented_keys, list_toml_values, set_toml_values
+from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.node.setup.minio_volumes import DEVICE, are_on_one_file_system, list_names, prepare_volume
-from dwd.node.setup.quickstart import AS_MINIO_MARK, CONFIG, load_draft
+from dwd.node.setup.quickstart import AS_MINIO_MARK, CONFIG, CONFIG_HEAD, list_first_values
 from dwd.runtime import portable
+from dwd.runtime.config.paths import Paths
+from dwd.runtime.config.sections import Node
+from dwd.runtime.config.values import Address
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import write_private
 
 _AUTHORITIES = "authorities.pem"
-_DEVICE_HEADER = "[[device]]"
-_DEFAULTS = {
-    "node.name": "n1",
+_FROM_OPTIONS = "every start of `dwd server` sets this from its options"
+_FIRST_VALUES = {
     "listen.s3": ":9000",
-    "s3.any_region": "true",
     "s3.start_wait_seconds": "25",  # most clients give up their retries sooner than a busy machine starts
-    "console.users": "true",
     "rest.published_on_loopback": "true",
-    "telemetry.log_level": "warning",
 }
 
 
@@ -63,32 +68,38 @@ def read_certificates(certs_dir: Path | None, folder: Path) -> tuple[dict[str, s
 
 
 def write_server_config(
-    folder: Path, volumes: Sequence[Path], given: Mapping[str, str], authorities: bytes, environment: Mapping[str, str]
-) -> None:
-    """Checks the settings, creates the devices' directories, and writes the store's dwd.toml.
+    folder: Path,
+    volumes: Sequence[Path],
+    options: Mapping[str, str],
+    authorities: bytes,
+    environment: Mapping[str, str],
+    peer: Address | None = None,
+) -> list[str]:
+    """Checks the settings, creates the devices' directories, and updates the store's dwd.toml.
 
-    Raises InvalidArgument, or SafetyRefused if the store had more directories.
+    `peer` is a node of the cluster that this one is about to join. Returns the names of the file's own values that an
+    option has replaced. Raises InvalidArgument, or SafetyRefused if the store had more directories.
     """
-    values = {
-        **_DEFAULTS,
-        **given,
-        "node.data_dir": str(folder / "data"),
-        "node.identity_dir": str(folder / "identity"),
-        # As with MinIO, any one directory may be deleted, even if they all share a file system.
-        "blocks.metadata_copy": "always" if are_on_one_file_system(volumes) else "",
-    }
-    if values.get("console.url", "").startswith("https:") and "tls.admin_key" not in values:
-        values["rest.tls_proxy"] = "true"
-    if authorities:
-        values["egress.ca_file"] = str(folder / _AUTHORITIES)
-    text, config = _render_config(values, volumes), folder / CONFIG
+    config, is_first = folder / CONFIG, peer is None  # a node that joins gets the cluster's values instead
+    first = list_first_values(folder, as_minio=is_first) | _FIRST_VALUES | {"s3.any_region": "true" if is_first else ""}
+    former_text = read_text(config) if portable.exists(config) else ""
+    count = len(_list_own_devices(former_text))
+    if count > len(volumes):
+        hint = f"list them all; to give up a drained or failed one, first delete its [[device]] in {config}"
+        raise SafetyRefused("server.fewer_directories", f"the store has {count} directories", hint=hint)
+    text = former_text or _read_copied_config(folder, volumes)
+    if not text or "\nnode.data_dir = " in text:  # release 1.5 writes the whole file at every start, in that form
+        text = set_toml_values(CONFIG_HEAD, first)
+    own, commented = list_toml_values(text), list_commented_keys(text, _FROM_OPTIONS)
+    given = _complete_options(folder, volumes, options, has_authorities=bool(authorities))
+    text = set_toml_values(text, {name: first.get(name, "") for name in commented if name not in given})
+    text = set_toml_values(_set_devices(text, volumes), given, comment=_FROM_OPTIONS)
+    if peer is not None:
+        name = environment.get("DWD_NODE_NAME") or Node().name
+        text = set_toml_values(text, {"node.name": name, **list_joining_values(load_draft(text, environment), peer)})
     if faults := list(check_listeners(load_draft(text, environment), list_reserved_ports())):
         raise build_config_error("the server (see --address, --console-address and DWD_LISTEN_GRPC)", faults)
     _require_writable(folder)
-    former_text = read_text(config) if portable.exists(config) else ""
-    if (count := former_text.splitlines().count(_DEVICE_HEADER)) > len(volumes):
-        hint = f"list them all; to give up a drained or failed one, first delete its {_DEVICE_HEADER} in {config}"
-        raise SafetyRefused("server.fewer_directories", f"the store has {count} directories", hint=hint)
     for volume in volumes[count:]:
         _require_writable(volume / DEVICE)
     for volume in volumes:
@@ -100,6 +111,55 @@ def write_server_config(
         write_private(folder / AS_MINIO_MARK, b"")
     if authorities:
         write_private(folder / _AUTHORITIES, authorities)
+    edited = (name for name in own if name not in commented and own[name] != first.get(name))
+    return [name for name in edited if given.get(name, own[name]) != own[name]]
+
+
+def _complete_options(
+    folder: Path, volumes: Sequence[Path], options: Mapping[str, str], *, has_authorities: bool
+) -> dict[str, str]:
+    values = {**options, "node.data_dir": str(folder / "data"), "node.identity_dir": str(folder / "identity")}
+    if are_on_one_file_system(volumes):  # as with MinIO, any one directory may be deleted
+        values["blocks.metadata_copy"] = "always"
+    if values.get("console.url", "").startswith("https:") and "tls.admin_key" not in values:
+        values["rest.tls_proxy"] = "true"
+    if has_authorities:
+        values["egress.ca_file"] = str(folder / _AUTHORITIES)
+    return {name: value for name, value in values.items() if value}
+
+
+def _read_copied_config(folder: Path, volumes: Sequence[Path]) -> str:
+    """Returns the file of a store whose disk was replaced, from the metadata copy, or else an empty string."""
+    name = Paths(identity=folder / "identity", data=folder / "data").last_settings.name
+    with suppress(DwError):
+        if any(list_names(volume / DEVICE) for volume in volumes):
+            copied = read_copied_files([volume / DEVICE for volume in volumes], None, OsFiles())
+            return copied.identity.get(name, b"").decode()
+    return ""
+
+
+def _list_devices(text: str) -> dict[str, str]:
+    values = list_toml_values(text)
+    return {name: str(values[name]) for name in values if name.startswith("device[") and name.endswith("].path")}
+
+
+def _list_own_devices(text: str) -> dict[str, str]:
+    """Returns the paths of the devices in the directories of `dwd server`, by their names in the file."""
+    return {name: path for name, path in _list_devices(text).items() if path.endswith(f"/{DEVICE}")}
+
+
+def _set_devices(text: str, volumes: Sequence[Path]) -> str:
+    """Lists a device for each directory. A new directory takes the entry of one that is no longer given."""
+    paths, listed, count = (
+        [str(volume / DEVICE) for volume in volumes],
+        _list_own_devices(text),
+        len(_list_devices(text)),
+    )
+    entries = [name for name, path in listed.items() if path not in paths]
+    entries += (f"device[{count + index}].path" for index in range(len(paths)))
+    return set_toml_values(
+        text, dict(zip(entries, (path for path in paths if path not in listed.values()), strict=False))
+    )
 
 
 def _require_writable(path: Path) -> None:
@@ -108,11 +168,3 @@ def _require_writable(path: Path) -> None:
         message = f"{existing} is not a directory that user {os.geteuid()} can write to"
         hint = "change its owner; in a container, you can also use the image whose tag ends in -root"
         raise InvalidArgument("server.directories", message, hint=hint)
-
-
-def _render_config(values: Mapping[str, str], volumes: Sequence[Path]) -> str:
-    lines = ["# Every start of `dwd server` rewrites this file. Change settings with DWD_ variables; see `dwd config`."]
-    lines += [f"{name} = {json.dumps(value, ensure_ascii=False)}" for name, value in sorted(values.items()) if value]
-    for volume in volumes:
-        lines += ["", _DEVICE_HEADER, f"path = {json.dumps(str(volume / DEVICE), ensure_ascii=False)}"]
-    return "\n".join(lines) + "\n"

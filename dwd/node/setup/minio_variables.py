@@ -41,7 +41,7 @@ _REFUSED = {
     "API_ROOT_ACCESS": "disable the root key with `dwctl key disable`",
     "API_CORS_": "set CORS rules on each bucket",
     r"AUDIT_(\w+_ENABLE|LOGGER_HTTP_ENDPOINT)": "dwd keeps its own audit log; see `dwctl help audit-log`",
-    "DISTRIBUTED_MODE_ENABLED": "form a cluster with `dwd init` and `dwd join`",
+    "DISTRIBUTED_MODE_ENABLED": "start one node, and follow `dwctl help grow`",
     "BROWSER_SESSION_": "set DWD_CONSOLE_IDLE_MINUTES",
     "CERT_PASSWD": "give dwd a private key without a password",
     "CONFIG$": "use options and variables instead of the file",
@@ -110,6 +110,11 @@ def require_parity(parity: Mapping[str, int], directories: int) -> None:
             raise _variable_error(message, "remove the variable, and set `blocks.default_profile` with dwctl")
 
 
+def build_no_key_error(advice: str = "") -> InvalidArgument:
+    hint = f"set MINIO_ROOT_USER, and MINIO_ROOT_PASSWORD with at least 8 characters{advice}"
+    return _variable_error("the root key is not set, and dwd has no default password", hint)
+
+
 def check_setting(source: str, setting: str, value: str) -> str:
     """Returns the value if the setting accepts it. Raises InvalidArgument, which names the option or variable."""
     section, _, key = setting.partition(".")
@@ -150,8 +155,12 @@ def _find_secret(name: str) -> str:
     return next((str(path) for path in (Path(name), SECRETS / name) if name and os.path.lexists(path)), "")
 
 
-def _take_root_key(unread: dict[str, str]) -> AccessKey:
-    """Takes the first pair of variables that is set. As in MinIO, a missing file counts as not set."""
+def _take_root_key(unread: dict[str, str]) -> AccessKey | None:
+    """Takes the first pair of variables that is set, or returns None if no such variable is.
+
+    As in MinIO, a missing file counts as not set. Raises InvalidArgument if there are variables, but no whole pair.
+    """
+    is_meant = any(name.startswith(names) for name in unread for names in _KEY_VARIABLES)
     swarm = {name: str(SECRETS / file) for name, file in _SWARM_SECRETS.items()}
     for variables, names in (*((unread, names) for names in _KEY_VARIABLES), (swarm, _KEY_VARIABLES[0])):
         values = {}
@@ -163,9 +172,11 @@ def _take_root_key(unread: dict[str, str]) -> AccessKey:
                 values[name] = variables.pop(name)
         if len(values) == len(names) and (key := read_key(values, *names)):
             return key
-    hint = "set MINIO_ROOT_USER, and MINIO_ROOT_PASSWORD with at least 8 characters"
-    hint += "".join(f"; the file in {name} is missing" for name in _SWARM_SECRETS if name in unread)
-    raise _variable_error("the root key is not set, and dwd has no default password", hint)
+    if is_meant:
+        raise build_no_key_error(
+            "".join(f"; the file in {name} is missing" for name in _SWARM_SECRETS if name in unread)
+        )
+    return None
 
 
 def _take_default_buckets(unread: dict[str, str], desired: DesiredState) -> DesiredState:
@@ -196,7 +207,9 @@ def _take_switch(unread: dict[str, str], name: str) -> bool:
 
 
 def _take_settings(unread: dict[str, str]) -> dict[str, str]:
-    settings = {"console.enabled": "true" if _take_switch(unread, "MINIO_BROWSER") else "false"}
+    settings = {}
+    if "MINIO_BROWSER" in unread:
+        settings["console.enabled"] = "true" if _take_switch(unread, "MINIO_BROWSER") else "false"
     if unread.pop("MINIO_PROMETHEUS_AUTH_TYPE", "").lower() == "public":
         settings["s3.public_metrics"] = "true"
     for name, setting in (

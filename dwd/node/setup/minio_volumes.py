@@ -34,7 +34,7 @@ _RANGE = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
 def parse_volumes(arguments: Sequence[str]) -> list[Path]:
     """Expands ranges like /data{1...4}, and returns absolute paths. Raises InvalidArgument."""
     if any("://" in argument for argument in arguments):
-        hint = "form a cluster with `dwd init` and `dwd join`; see `dwctl help containers`"
+        hint = "start one node, and join the others with `dwd server --join`; see `dwctl help grow`"
         raise InvalidArgument("server.hosts", "`dwd server` takes directories of one machine, not hosts", hint=hint)
     names = list(islice((name for argument in arguments for name in _expand(argument)), DEVICES_MAX + 1))
     volumes = [Path(os.path.realpath(name)) for name in names if name]

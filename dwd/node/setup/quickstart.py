@@ -1,6 +1,6 @@
 """`dwd quickstart`: creates a single-node store in one directory. It is an ordinary cluster that others can join.
 
-    dwd.toml     the settings; written once, and after that edited only by the owner
+    dwd.toml     the settings, with which `dwd run` and the service also run the store
     env          the variables for S3 clients and dwctl, with the secret key
     operator/    the certificate for dwctl
     .minio       present if the store was created with --minio-compatible
@@ -15,7 +15,6 @@ Every step is idempotent, so an interrupted first start can be run again.
 from __future__ import annotations
 
 import json
-import tempfile
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -28,9 +27,11 @@ from dwd.base.user_files import read_text
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
 from dwd.node.config.check import check
+from dwd.node.config.drafts import load_draft
 from dwd.node.config.faults import build_config_error
-from dwd.node.config.load import load, load_with_faults
+from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
+from dwd.node.config.settings_text import set_toml_values
 from dwd.node.metadata_copy.automatic_restore import restore_if_lost
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
@@ -43,6 +44,7 @@ CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
 AS_MINIO_MARK = ".as-minio"
 GIVEN_KEY_ID, GIVEN_KEY_DIGEST = ".key-id", ".key-digest"
+CONFIG_HEAD = "# The settings of this store. You may edit them. `dwd config` explains every key.\n"
 
 
 def default_folder(environment: Mapping[str, str]) -> Path:
@@ -126,17 +128,6 @@ def write_key_files(folder: Path, settings: Settings, key: AccessKey) -> None:
     _write_env(folder, settings)
 
 
-def load_draft(text: str, environment: Mapping[str, str]) -> Settings:
-    """Loads settings that are not in their file yet. Raises InvalidArgument."""
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
-        draft.write(text)
-        draft.flush()
-        settings, _, faults = load_with_faults(Path(draft.name), environment)
-    if faults:
-        raise build_config_error("the store's configuration", faults)
-    return settings
-
-
 def _write_config(folder: Path, text: str, environment: Mapping[str, str], clock: Clock) -> None:
     """Validates the initial settings, and writes them only if a daemon could start with them."""
     if portable.is_dir(folder) and any(
@@ -163,30 +154,24 @@ def _parse_address(text: str) -> Address | None:
     return None
 
 
-def _render_config(folder: Path, listen: Mapping[str, str], *, as_minio: bool) -> str:
-    def quote(value: object) -> str:
-        return json.dumps(str(value), ensure_ascii=False)
+def list_first_values(folder: Path, *, as_minio: bool) -> dict[str, str]:
+    """Returns the settings with which a store in this folder begins."""
+    return {
+        "node.name": "n1",
+        "node.data_dir": str(folder / "data"),
+        "node.identity_dir": str(folder / "identity"),
+        "telemetry.log_level": "warning",
+        "console.users": "true" if as_minio else "",
+    }
 
+
+def _render_config(folder: Path, listen: Mapping[str, str], *, as_minio: bool) -> str:
     defaults = Settings().listen
-    grpc, advertise = _parse_address(listen.get("grpc", "")), []
+    values = {f"listen.{key}": listen.get(key) or str(getattr(defaults, key)) for key in ("grpc", "s3", "admin")}
+    grpc = _parse_address(listen.get("grpc", ""))
     if grpc is not None and grpc.is_wildcard:
-        advertise = [f'advertise = "127.0.0.1:{grpc.port}"  # change this before other machines join']
-    lines = [
-        "# Written once by `dwd quickstart`. `dwd config` explains every key.",
-        "[node]",
-        'name = "n1"',
-        f"data_dir = {quote(folder / 'data')}",
-        f"identity_dir = {quote(folder / 'identity')}",
-        "",
-        "[listen]",
-        *(f"{key} = {quote(listen.get(key) or getattr(defaults, key))}" for key in ("grpc", "s3", "admin")),
-        *advertise,
-        "",
-        "[telemetry]",
-        'log_level = "warning"',
-        *(["", "[console]", "users = true"] if as_minio else []),
-    ]
-    return "\n".join(lines) + "\n"
+        values["listen.advertise"] = f"127.0.0.1:{grpc.port}"
+    return set_toml_values(CONFIG_HEAD, list_first_values(folder, as_minio=as_minio) | values)
 
 
 def _write_env(folder: Path, settings: Settings) -> None:

@@ -16,6 +16,7 @@ from dwd.base.exits import report
 from dwd.net.keys.access_keys import AccessKey
 from dwd.node.cli import app
 from dwd.node.commands import server
+from dwd.node.config.load import load
 from dwd.node.serving.gateway_options import gateway_options
 from dwd.node.setup import given_key, minio_variables, provisioning
 from dwd.node.setup.quickstart import GIVEN_KEY_DIGEST, OPERATOR, prepare_store
@@ -81,7 +82,8 @@ def test_variables_are_applied_or_named_at_every_start(start):
             "the file in MINIO_ROOT_PASSWORD_FILE is missing",
         ),
         ("data --bitnami", {"DEFAULT_BUCKETS": "media:open"}, "unknown policy"),
-        ("http://node{1...4}/data", {}, "dwd join"),
+        ("http://node{1...4}/data", {}, "--join"),
+        ("data --join dwd1.hidden", {}, "truncated or mistyped"),
         ("data{1..4}", {}, "three dots"),
         ("data{1...999999999}", {}, "1 to 64"),
         ("data ./data", {}, "different directories"),
@@ -94,6 +96,41 @@ def test_bad_input_is_refused_and_creates_nothing(start, tmp_path, words, variab
     assert message in report(caught.value)
     assert "hidden" not in report(caught.value)
     assert not list(tmp_path.iterdir())
+
+
+def test_edits_of_the_file_stay_unless_an_option_sets_the_key(start):
+    config = start("data", DOMAIN="minio").folder / "dwd.toml"
+    text = config.read_text().replace("[listen]", '[listen]\nadvertise = "localhost:7400"  # mine')
+    text = text.replace("[console]", "[console]\nenabled = false")
+    config.write_text(f'{text}\n[[device]]\npath = "{Path.cwd()}/extra"\nweight = 2\n')
+    settings = start("data more").settings
+    assert (str(settings.advertise), settings.console.enabled, settings.s3.domain) == ("localhost:7400", False, "")
+    assert [(device.path.name, device.weight) for device in settings.devices] == [
+        ("device", 1),
+        ("extra", 2),
+        ("device", 1),
+    ]
+    assert "# mine" in config.read_text()
+    assert load(config, {}).model_copy(update={"listen": settings.listen}) == settings
+    started = start("data more", BROWSER="on")
+    assert started.settings.console.enabled
+    assert "replaced console.enabled" in started.output
+
+
+def test_file_of_release_1_5_gets_sections(start):
+    config = start("data").folder / "dwd.toml"
+    config.write_text(
+        '# Every start\nnode.data_dir = "/old"\ns3.domain = "old"\n[[device]]\npath = "/old/.dwd/device"\n'
+    )
+    settings = start("data").settings
+    assert (settings.s3.domain, len(settings.devices), settings.node.name) == ("", 1, "n1")
+    assert "[listen]" in config.read_text()
+
+
+def test_only_a_new_store_needs_the_root_key(start):
+    start("data")
+    desired = start("data", ROOT_USER="", ROOT_PASSWORD="").desired
+    assert (desired.key, desired.webhooks) == (None, None)
 
 
 def test_volume_with_minio_data_is_left_alone(start, tmp_path):
