@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Enum
 from typing import Annotated
 
@@ -52,7 +53,7 @@ class S3(Section):
     region: str = Field(
         default="us-east-1",
         pattern=r"^[A-Za-z0-9_-]{1,32}$",
-        description="Region name that S3 reports. If you set it, clients must sign their requests for it.",
+        description="Region name that S3 reports. Unless any_region is true, clients must sign for it.",
     )
     domain: str = Field(
         default="",
@@ -155,7 +156,7 @@ class S3(Section):
     )
     any_region: bool = Field(
         default=True,
-        description="Accept signatures and new buckets for any region name. Defaults to false if region is set.",
+        description="Accept signatures and new buckets for any region name. Defaults to false if dwd.toml sets region.",
     )
     public_metrics: bool = Field(
         default=False,
@@ -185,10 +186,14 @@ class S3(Section):
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Maximum length of a request header line."
     )
 
-    @model_validator(mode="before")
+    @model_validator(mode="wrap")
     @classmethod
-    def _enforce_configured_region(cls, values: object) -> object:
-        return {"any_region": False, **values} if isinstance(values, dict) and "region" in values else values
+    def _enforce_configured_region(cls, values: object, validate: Callable[[object], S3]) -> S3:
+        if not isinstance(values, dict) or "region" not in values or "any_region" in values:
+            return validate(values)
+        section = validate({**values, "any_region": False})
+        section.model_fields_set.discard("any_region")  # it is a default, so a value of the cluster overrides it
+        return section
 
 
 class Gateway(Section):

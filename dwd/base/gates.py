@@ -27,6 +27,7 @@ OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the cre
 KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps its copies.")
 TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all of its blocks.")
 REMOTE_OPTIONS = _gate(23, "Mirrors can leave out tags, and remotes can use a node's role.")
+NODE_SETTINGS = _gate(23, "The cluster stores node settings and S3 certificates.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

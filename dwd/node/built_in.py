@@ -6,13 +6,16 @@ from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
 from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec
+from dwd.node.config.cluster_values import NODE_SETTINGS
 
 _JOBS = "dwd.node.jobs:job_kinds"
 
 BUILT_IN = Feature(
     name="storage",
     services=BUILT_IN_SERVICES,
-    settings=BUILT_IN_SETTINGS,
+    settings=(*BUILT_IN_SETTINGS, *NODE_SETTINGS.values()),
+    admin_only=tuple(NODE_SETTINGS),
+    removes_protection=dict.fromkeys(NODE_SETTINGS, False),
     jobs=(
         JobSpec("authority.drop", ADMINS, _JOBS),
         JobSpec("authority.rotate", ADMINS, _JOBS),
@@ -50,5 +53,6 @@ BUILT_IN = Feature(
         KINDS.add("dwd.api.admin.kinds.built_in:KINDS"),
         CLUSTER_STATUS.add("dwd.api.admin.rpc.leaderless:explain_leaderless_groups"),
         NODE_STATUS.add("dwd.node.storage_report:add_storage"),
+        NODE_STATUS.add("dwd.node.serving.cluster_settings:add_pending_restart"),
     ),
 )

@@ -14,6 +14,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.pki import identity as identities
 from dwd.net.pki.identity import Identity
 from dwd.node.config.descriptors import compute_fd_budget
+from dwd.node.config.running import RunningSettings
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import DataClaim, count_peers, lock_data_dir, paths_of
 from dwd.node.data_dir.starts import StartTokens
@@ -45,6 +46,8 @@ class ProcessContext:
 class NodeContext(ProcessContext):
     """Adds the dependencies that only the daemon has. `on_fatal` stops the node."""
 
+    running: RunningSettings
+    """The settings as they are now. `settings` has the values of the node's start."""
     files: Files
     vfs: str
     """The name of the SQLite VFS of all databases. It is empty for SQLite's default VFS."""
@@ -91,9 +94,10 @@ def load_context(
     except BaseException:
         claim.release()
         raise
-    node = settings.node
+    node, running = settings.node, RunningSettings(settings, paths)
     return NodeContext(
-        settings=settings,
+        settings=running.current,
+        running=running,
         paths=paths,
         identity=identity,
         keyring=ring,

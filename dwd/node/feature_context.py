@@ -14,7 +14,6 @@ from dwd.features.trash.disks import LocalDisks
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.node.background import Background
-from dwd.node.config.listing import list_effective_settings
 from dwd.node.gateway_workers.daemon.pool import WorkerPool
 from dwd.node.installation import describe_installation, s3_listener
 from dwd.node.metadata import Metadata
@@ -58,8 +57,8 @@ def build_feature_context(
         child_processes=summarize_child_processes,
         keyring=lambda: node_context.keyring,
         loop_lag=lag.seconds,
-        s3=s3_listener(node_context.settings),
-        settings=lambda: list_effective_settings(node_context.settings),
+        s3=partial(s3_listener, node_context.running),
+        settings=node_context.running.describe,
         recovery=metadata.recovery,
         certificate=network.certificate.get_status,
         role_of=partial(_resolve_role, network, metadata),
@@ -89,7 +88,7 @@ def _list_components(background: Background) -> Iterator[object]:
     """
     node, metadata = background.node_context, background.metadata
     yield from (section for _, section in node.settings if isinstance(section, Section))
-    yield from (node.identity, node.descriptors, node.ports.alert_rules, describe_installation(node))
+    yield from (node.identity, node.running, node.descriptors, node.ports.alert_rules, describe_installation(node))
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
     yield from (background.runner, background.failover, background.object_context)

@@ -17,7 +17,7 @@ from dwd.blocks.isal import IsalMath, fragment_math
 from dwd.features.sql.worker import landlock
 from dwd.net.http.http import has_ack_counter
 from dwd.node.config.client_limits import choose_shard_processes
-from dwd.node.config.settings import Settings
+from dwd.node.config.running import RunningSettings
 from dwd.node.context import NodeContext
 from dwd.runtime import tls_transport
 from dwd.runtime.allocator import can_trim
@@ -53,12 +53,18 @@ def describe_installation(node_context: NodeContext) -> Installation:
     )
 
 
-def s3_listener(settings: Settings) -> S3Listener:
+def s3_listener(running: RunningSettings) -> S3Listener:
     """Describes the S3 endpoint. Its host is the configured domain, or else a non-wildcard address of the node."""
+    settings = running.current
     address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
     host = settings.s3.domain or str(address).rpartition(":")[0]
-    scheme, public_url = "https" if settings.tls.s3_certificate else "http", settings.s3.public_url.removesuffix("/")
-    return S3Listener(scheme=scheme, host=host, region=settings.s3.region, public_url=public_url)
+    return S3Listener(
+        scheme="https" if settings.tls.s3_certificate or settings.tls.s3_certificate_id else "http",
+        host=host,
+        region=settings.s3.region,
+        public_url=settings.s3.public_url.removesuffix("/"),
+        stored_chain=running.certificate.chain,
+    )
 
 
 @cache

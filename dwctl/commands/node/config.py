@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -22,14 +25,25 @@ def show(
 ) -> None:
     """Show a node's running configuration.
 
-    It combines the configuration file, the environment and the defaults. Secrets are not shown. The file is read at
-    startup and may have changed since. Validate it with `dwd check-config`.
+    It combines the defaults, the cluster settings, the configuration file and the environment. "drift" marks a value
+    that overrides the cluster's. Secrets are not shown. The file is read at startup and may have changed since.
+    Validate it with `dwd check-config`.
     """
     reply = client.ask(client.stub.ListSettings, client.pb.ListSettingsRequest(node=node))
     rows = [
-        (f"{setting.section}.{setting.key}", setting.value or "-", "default" if setting.is_default else "set")
+        (f"{setting.section}.{setting.key}", setting.value or "-", _describe_source(setting))
         for setting in reply.settings
-        if not (changed and setting.is_default)
+        if not (changed and _describe_source(setting) == "default")
     ]
     sink.table(table("settings", ("setting", "value", Column(name="from", rank=1)), rows), as_document(reply))
     sink.note(f"showing the configuration of node {reply.node}")
+
+
+def _describe_source(setting: admin_pb2.Setting) -> str:
+    if setting.is_pending:
+        return "pending restart"
+    if setting.is_drift:
+        return "set (drift)"
+    if setting.is_default:
+        return "default"
+    return "cluster" if setting.is_from_cluster else "set"

@@ -135,19 +135,32 @@ class S3Listener:
     region: str
     public_url: str = ""
     """The configured URL at which clients reach S3, if there is one."""
+    stored_chain: bytes = b""
+    """The certificate chain in PEM, if the node serves one that the cluster stores."""
 
 
-class Setting(Protocol):
-    """One of this node's settings, formatted for display. `value` omits secrets."""
+@frozen
+class NodeSetting:
+    """One of this node's settings, formatted for display. For a secret, `value` only shows whether it is set."""
+
+    section: str
+    key: str
+    value: str
+    is_default: bool
+    cluster_text: str = ""
+    """The value as `dwctl settings` writes it. It is empty if the setting belongs to the machine."""
+    is_noticed: bool = False
+    """Whether a client that works with one value can fail with another."""
+    is_own: bool = True
+    """False if the node takes the cluster's value."""
+    is_drift: bool = False
+    """Whether the node's file or environment makes it differ from the cluster."""
+    is_pending: bool = False
+    """Whether the cluster has another value, which the node applies when it restarts."""
 
     @property
-    def section(self) -> str: ...
-    @property
-    def key(self) -> str: ...
-    @property
-    def value(self) -> str: ...
-    @property
-    def is_default(self) -> bool: ...
+    def name(self) -> str:
+        return f"{self.section}.{self.key}"
 
 
 class BlockReports(Protocol):
@@ -236,8 +249,8 @@ class AdminContext:
     gateway_workers: Callable[[], Iterable[GatewayWorker]]
     keyring: Callable[[], Keyring]
     loop_lag: Callable[[], float]
-    s3: S3Listener
-    settings: Callable[[], Iterable[Setting]]
+    s3: Callable[[], S3Listener]
+    settings: Callable[[], Iterable[NodeSetting]]
     recovery: Execution
     certificate: Callable[[], CertificateStatus]
     role_of: Callable[[Peer], Role]

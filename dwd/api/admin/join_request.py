@@ -31,6 +31,8 @@ class JoiningNode:
     domain: Domain
     version_newest: int
     """The highest version of Raft commands (`dwd.meta.core.versions`) that the joining node supports."""
+    own_settings: frozenset[str] = frozenset()
+    """The cluster settings for which the node's file or environment has a value."""
 
     def check(self) -> None:
         """Raises InvalidArgument for names that a valid configuration cannot contain."""

@@ -14,6 +14,7 @@ from dataclasses import field
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.join_request import JoiningNode
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, Unavailable, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, hex_id
@@ -21,6 +22,7 @@ from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES, series_for_active_ve
 from dwd.meta.core.control.commands import AddNode, CreateJoinToken, UseJoinToken
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness, NodeAddresses
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.keys.keyring import encrypt_keyring
 from dwd.net.pki.authority import Authority, decrypt_authority
 from dwd.net.pki.tokens import ADDRESSES_MAX, encode_token
@@ -45,6 +47,8 @@ class JoinGrant:
     authority: bytes
     sealed_keyring: bytes = field(repr=False)
     topology: Topology
+    settings: dict[str, str]
+    """The cluster's values of node settings, by name."""
 
 
 async def create_token(context: AdminContext, *, minutes: int) -> NewToken:
@@ -81,6 +85,7 @@ async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode)
     ring = context.keyring()
     sealed = encrypt_keyring(ring, joining.sealing_key)
     await context.meta.control(UseJoinToken(token=token_id, node=joining.node), deadline=context.deadline())
+    settings = await _share_settings(context, topology, joining)
     await context.meta.control(
         AddNode(
             node=joining.node,
@@ -94,7 +99,28 @@ async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode)
         deadline=context.deadline(),
     )
     trusted = build_ca_bundle(topology.authorities())
-    return JoinGrant(certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology)
+    return JoinGrant(
+        certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology, settings=settings
+    )
+
+
+async def _share_settings(context: AdminContext, topology: Topology, joining: JoiningNode) -> dict[str, str]:
+    """Returns the cluster's values of node settings.
+
+    So far, clients know the store by the own values of its only node. Those that the second node lacks become the
+    cluster's, so that it serves the same clients.
+    """
+    rows = [row for row in context.settings() if row.cluster_text]
+    stored = {row.name: text for row in rows if (text := topology.setting(row.name))}
+    if len(topology.nodes) > 1 or context.meta.version(CONTROL_GROUP) < gates.NODE_SETTINGS:
+        return stored
+    lacking = [row for row in rows if row.name not in stored and row.name not in joining.own_settings]
+    shared = {row.name: row.cluster_text for row in lacking if row.is_noticed and row.is_own}
+    if shared:
+        edits = tuple(SettingEdit(key=name, value=text) for name, text in shared.items())
+        by, reason = f"node {topology.nodes[0].name}", "a second node joins, and must serve the same clients"
+        await context.meta.control(ChangeSettings(edits=edits, by=by, reason=reason), deadline=context.deadline())
+    return stored | shared
 
 
 def _require_compatible_release(context: AdminContext, node: JoiningNode) -> None:

@@ -106,18 +106,10 @@ class S3Server:
         native_crc64.install()
         self._objects = objects
         self._clock = clock
-        self._options = options or GatewayOptions()
+        self._credentials = credentials
         self._middleware = middleware or Middleware()
-        self._authenticator = Authenticator(
-            credentials,
-            clock,
-            self._options,
-            self._middleware,
-            objects.is_minio_compatible,
-            objects.stands_in_for_minio,
-        )
-        any_region = replace(self._options, any_region=True)  # admin clients sign without one
-        self._admin_authenticator = Authenticator(credentials, clock, any_region, self._middleware)
+        self._listener: Listener | None = None
+        self.reconfigure(options or GatewayOptions())
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
         self._executor = start_thread_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
@@ -143,7 +135,6 @@ class S3Server:
         self.meter = SloMeter()
         """Records the outcome and latency of requests, from which the SLOs are computed."""
         self._http: HttpServer | None = None
-        self._listener: Listener | None = None
         self._refusals = Refusals("s3")
         self._rates = Rates(self._options.rate) if self._options.rate else None
         self.logs = AccessLogs(
@@ -159,6 +150,22 @@ class S3Server:
     def active(self) -> int:
         """The number of admitted requests in progress."""
         return len(self.requests.admitted)
+
+    def reconfigure(self, options: GatewayOptions) -> None:
+        """Applies the options that concern TLS, host names and signatures. The limits stay as they are."""
+        credentials, objects, self._options = self._credentials, self._objects, options
+        self._authenticator = Authenticator(
+            credentials,
+            self._clock,
+            options,
+            self._middleware,
+            objects.is_minio_compatible,
+            objects.stands_in_for_minio,
+        )
+        any_region = replace(options, any_region=True)  # admin clients sign without one
+        self._admin_authenticator = Authenticator(credentials, self._clock, any_region, self._middleware)
+        if self._listener is not None:
+            self._listener.set_tls(options.tls, plain_too=options.plain_too)
 
     async def start(self) -> int:
         """Starts listening and returns the bound port. Raises Unavailable gateway.cannot_listen."""

@@ -114,16 +114,21 @@ class Listener:
         self._proxies, self._health_checkers = proxies, health_checkers
         self._limiter, self._make, self._clock = gate, make, clock
         self._host, self._port, self._backlog = host, port, backlog
-        self._tls, self._plain_too, self._refusal = tls, plain_too, refusal
+        self._refusal = refusal
         self._sockets: list[socket.socket] = []
         self._tasks = Tasks(f"{gate.name} connections", self._log_failure)
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: list[Callable[[], None]] = []
         self._warned_at = self._flooded_at = float("-inf")
         self._unlogged = 0
-        self._slots, self._refuses_with_tls = RefusalSlots(gate), tls is not None and bool(refusal)
-        gate.has_tls = self._refuses_with_tls
+        self._slots = RefusalSlots(gate)
+        self.set_tls(tls, plain_too=plain_too)
         self._batch_max = min(BATCH_MAX, max(1, gate.limits.connections // BATCH_SHARE))
+
+    def set_tls(self, tls: ssl.SSLContext | None, *, plain_too: bool) -> None:
+        """Sets how new connections are served. Open ones are not affected."""
+        self._tls, self._plain_too = tls, plain_too
+        self._limiter.has_tls = self._refuses_with_tls = tls is not None and bool(self._refusal)
 
     async def start(self) -> int:
         """Listens, and returns the bound port. Raises OSError."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from dwd.base.frozen import frozen
+from dwd.api.admin.context import NodeSetting
 from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.load import is_secret, sections_of
 from dwd.node.config.settings import Settings
@@ -19,17 +19,7 @@ from dwd.runtime.resources import can_fit_device_processes, choose_worker_count
 HIDDEN = "(set, not shown)"
 
 
-@frozen
-class SettingRow:
-    """One setting with its value as text. For a secret, `value` only shows whether it is set."""
-
-    section: str
-    key: str
-    value: str
-    is_default: bool
-
-
-def list_effective_settings(settings: Settings) -> tuple[SettingRow, ...]:
+def list_effective_settings(settings: Settings) -> tuple[NodeSetting, ...]:
     """Lists every key, in the order of the settings file."""
     workers = choose_worker_count()
     has_processes = settings.gateway.workers == workers and can_fit_device_processes(len(settings.devices))
@@ -42,7 +32,7 @@ def list_effective_settings(settings: Settings) -> tuple[SettingRow, ...]:
     )
 
 
-def _list_section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterator[SettingRow]:
+def _list_section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterator[NodeSetting]:
     if isinstance(value, tuple):
         for index, entry in enumerate(value):
             yield from _list_keys(name, f"{name}[{index}]", entry)
@@ -50,12 +40,12 @@ def _list_section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterat
         yield from _list_keys(name, name, value)
 
 
-def _list_keys(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
+def _list_keys(name: str, shown_as: str, section: BaseModel) -> Iterator[NodeSetting]:
     for key, field in type(section).model_fields.items():
         value = getattr(section, key)
         is_default = not field.is_required() and value == field.get_default(call_default_factory=True)
         hidden = is_secret((name, key)) and bool(value) and not is_default
-        yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _format(value), is_default=is_default)
+        yield NodeSetting(section=shown_as, key=key, value=HIDDEN if hidden else _format(value), is_default=is_default)
 
 
 def _format(value: Any) -> str:

@@ -26,6 +26,7 @@ from dwd.net.http.proxies import Sender
 from dwd.net.middleware.refusal_log import Refusal
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.node.config.running import StoredCertificate
 from dwd.node.config.settings import Settings
 from dwd.objects.access.facts import RequestFacts
 from dwd.runtime.observability.increments import Increments
@@ -91,6 +92,9 @@ class DaemonState(_Message):
     The generation number identifies the replica's current database. Quarantined replicas are left out, and so are
     witnesses, which have no state machine.
     """
+    settings: Settings | None = None
+    """The settings as they are now. A worker applies those of its S3 server."""
+    s3_certificate: StoredCertificate | None = None
     objectives: tuple[Objective, ...] = ()
     suspects: frozenset[str] = frozenset()
     """The addresses, networks, credentials and callers that intrusion detection suspects.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from math import ceil
 
 from dwd.api.config import SignatureV2
@@ -11,6 +12,7 @@ from dwd.base.validation.rates import Rate
 from dwd.net.http.limiter import ConnectionLimits
 from dwd.net.http.proxies import TrustedProxies
 from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.net.http.tls import load_chain_and_key, new_server_context
 from dwd.node.config.client_limits import (
     S3_CONNECTIONS_MIN,
     WORKER_REQUESTS_MIN,
@@ -18,6 +20,7 @@ from dwd.node.config.client_limits import (
     choose_transfers,
     divide_limit,
 )
+from dwd.node.config.running import StoredCertificate
 from dwd.node.config.settings import Settings
 
 HEAD_BYTES_MAX = 64 * KIB
@@ -25,10 +28,16 @@ HEAD_BYTES_MAX = 64 * KIB
 
 
 def gateway_options(
-    settings: Settings, connections: int, tls: ReloadingTls | None, *, among: int = 1
+    settings: Settings,
+    connections: int,
+    tls: ReloadingTls | None,
+    stored: StoredCertificate | None = None,
+    *,
+    among: int = 1,
 ) -> GatewayOptions:
     """Returns the S3 options for one process.
 
+    `tls` serves the node's own certificate files, and `stored` is the cluster's certificate.
     `among` is the number of processes that share the connection and request limits.
     """
     rate = Rate(per_second=settings.s3.requests_per_second, burst=settings.s3.burst)
@@ -43,7 +52,7 @@ def gateway_options(
         domains=tuple(sorted(filter(None, (settings.s3.domain, *settings.s3.other_domains)), key=len, reverse=True)),
         website_domain=settings.s3.website_domain,
         proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,
-        tls=tls.context if tls else None,
+        tls=tls.context if tls else _load_stored_certificate(settings, stored),
         plain_too=settings.tls.s3_plain_too,
         gate=_make_connection_limits(settings, connections, among),
         requests_max=divide_limit(settings.s3.requests_max, among, least=WORKER_REQUESTS_MIN),
@@ -58,6 +67,16 @@ def gateway_options(
         signature_v2_header=version_2 is SignatureV2.ALWAYS,
         header_line_bytes_max=settings.s3.header_line_bytes_max,
     )
+
+
+def _load_stored_certificate(settings: Settings, stored: StoredCertificate | None) -> ssl.SSLContext | None:
+    """Returns None for plain HTTP. Until a certificate has arrived, handshakes fail, and plain HTTP stays closed."""
+    if not settings.tls.s3_certificate_id:
+        return None
+    context = new_server_context()
+    if stored and stored.chain:
+        load_chain_and_key(context, stored.chain, stored.key)
+    return context
 
 
 def _make_connection_limits(settings: Settings, connections: int, among: int) -> ConnectionLimits:

@@ -36,6 +36,7 @@ from dwd.node.gateway_workers.daemon.pool import WorkerPool
 from dwd.node.gateway_workers.daemon.rpc_handler import WorkerRpcHandler
 from dwd.node.identity.keyring import KeyringSync
 from dwd.node.metadata import Metadata
+from dwd.node.serving.cluster_settings import follow_cluster_settings
 from dwd.node.serving.console import mount_console
 from dwd.node.serving.gateway_options import gateway_options
 from dwd.node.serving.rest import make_rest_server
@@ -81,11 +82,13 @@ class Listeners:
                 context.health.add_startup_check(name, check)
             register_setting_fields()
             admin_tls, s3_tls = _load_certificates(background)
-            options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
+            options = _build_s3_options(node_context, s3_tls)
             s3 = _make_s3_server(background, context, options)
+            node_context.running.watchers.append(lambda: s3.reconfigure(_build_s3_options(node_context, s3_tls)))
             s3.is_setting_up = background.is_setting_up
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
             _start_keyring_sync(node_context, metadata, feature_stack)
+            feature_stack.callback(follow_cluster_settings(node_context, metadata.client.view))
             context.middleware.checks.append(partial(require_scope, metadata.client.view))
             await start_features(context, (BUILT_IN, *FEATURES))
             skip_idle_hooks(context.middleware, metadata.client.view)
@@ -117,6 +120,10 @@ class Listeners:
                 admin=_format_address(settings.listen.admin, admin_port),
             )
             yield cls(node=context.node, addresses=addresses, context=context, after_drain=after_drain)
+
+
+def _build_s3_options(node: NodeContext, tls: ReloadingTls | None) -> GatewayOptions:
+    return gateway_options(node.running.current, node.descriptors.s3, tls, node.running.certificate)
 
 
 def _make_s3_server(background: Background, context: FeatureContext, options: GatewayOptions) -> S3Server:
@@ -166,6 +173,7 @@ async def _start_s3(
             s3,
             fragments,
             node_context.middleware,
+            running=node_context.running,
             stopping=background.survival.door.get_stop_admission,
             pins=background.object_context.pins,
             await_first_check=background.regions.wait_for_rollback_check,

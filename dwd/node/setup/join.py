@@ -27,7 +27,9 @@ from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.tokens import cluster_of_token, decode_token
 from dwd.net.pki.trust import authority_names
+from dwd.node.config.cluster_values import NODE_SETTINGS, is_given
 from dwd.node.config.drafts import change_config, list_joining_values
+from dwd.node.config.running import save_cluster_texts
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.ownership import become_owner
 from dwd.node.data_dir.paths import paths_of, save_peers
@@ -93,6 +95,7 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
         ),
         domain=Domain(region=settings.node.region, zone=settings.node.zone, rack=settings.node.rack),
         version_newest=NEWEST,
+        own_settings=frozenset(name for name in NODE_SETTINGS if is_given(settings, name)),
     )
     admitted = await ask_to_join(token, newcomer)
     has_known_authority = set(authority_names(token.credential.authority)) <= set(authority_names(admitted.authority))
@@ -109,6 +112,7 @@ async def join(settings: Settings, token_text: str, *, clock: Clock, rng: Rng) -
     )
     write_private(paths.keyring, admitted.sealed_keyring)
     save_peers(OsFiles(), paths, admitted.nodes)
+    save_cluster_texts(paths, dict(admitted.settings))
     identity = Identity(
         node_id=pending.node, node_name=settings.node.name, credential=credential, sealing=pending.sealing
     )

@@ -16,6 +16,8 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                removed.json        records that the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
                last-settings.toml  the settings of the last start, for the metadata copy (dwd.node.metadata_copy)
+               cluster-settings.json
+                                   the cluster's values of node settings, for the next start (dwd.node.config.running)
                starts.json         the token expected in each directory's `started` file (dwd.node.data_dir.starts)
                machine             where the node last ran (dwd.node.data_dir.machine)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
@@ -84,6 +86,10 @@ class Paths:
     @property
     def last_settings(self) -> Path:
         return self.identity / LAST_SETTINGS
+
+    @property
+    def cluster_settings(self) -> Path:
+        return self.identity / "cluster-settings.json"
 
     @property
     def starts(self) -> Path:

@@ -143,6 +143,14 @@ class Tls(Section):
     s3_key: Path | None = Field(
         default=None, description="Private key for s3_certificate. Make it readable only by dwd."
     )
+    s3_certificate_id: str = Field(
+        default="",
+        pattern=r"^([0-9a-f]{16})?$",
+        description=(
+            "ID of the certificate that S3 serves, from those that `dwctl certificate set` has stored in the cluster. "
+            "A node with s3_certificate serves that file instead."
+        ),
+    )
     s3_plain_too: bool = Field(
         default=False,
         description=(

@@ -218,5 +218,5 @@ async def oidc_provider() -> AsyncIterator[Provider]:
 
 
 async def share(world: World, bucket: str, key: str, seconds: int = 60) -> Any:
-    world.context.s3 = SimpleNamespace(region="us-east-1")
+    world.context.s3 = lambda: SimpleNamespace(region="us-east-1")
     return await world.admin("ShareObject", bucket=bucket, key=key, seconds=seconds, endpoint=world.url)

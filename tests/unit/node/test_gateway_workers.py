@@ -238,7 +238,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     databases = SimpleNamespace(meter=daemon)
     node: Any = SimpleNamespace(reports=Reports(), leftovers=Leftovers(), host=None, client=None, databases=databases)
     node.meter = meter
-    WorkerRpcHandler(node, node, node, node, node, node, await_first_check=node).apply_report(
+    WorkerRpcHandler(node, node, node, node, node, node, running=node, await_first_check=node).apply_report(
         WorkerReport.model_validate_json(found.encode())
     )
     assert daemon.pop_counters() == traffic != {}

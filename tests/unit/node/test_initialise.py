@@ -107,6 +107,7 @@ class Cluster:
         own = identities.load(self.paths.identity, clock=CLOCK)
         ring = decrypt_keyring(own.sealing, self.paths.keyring.read_bytes())
         return JoinResult(
+            settings={},
             cluster=ClusterId(self.other or self.authority.cluster_id),
             certificate=self.authority.sign_node(newcomer.request, newcomer.node, clock=CLOCK, names=("127.0.0.1",)),
             authority=self.authority.certificate,

@@ -91,6 +91,7 @@ def _describe_outcome(applied: settings_pb2.SettingsChange) -> Iterator[str]:
     if applied.pending:
         yield f"{summary}; confirmed by {applied.nodes - len(applied.pending)} of {counted(applied.nodes, 'node')}"
         yield from describe_lagging_nodes(applied.pending)
-        yield "Pending nodes apply the change when they hear from the cluster; check with `dwctl settings explain`."
+        if any(node.state in {"lagging", "unreachable"} for node in applied.pending):
+            yield "Pending nodes apply the change when they hear from the cluster; check with `dwctl settings explain`."
     else:
         yield f"{summary}; in effect on {counted(applied.nodes, 'node')}" if applied.nodes else summary

@@ -172,7 +172,7 @@ async def create_share_link(
             "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
         )
     address = ServerAddress(
-        endpoint=normalize_endpoint(endpoint or get_local_endpoint(context)), region=context.s3.region
+        endpoint=normalize_endpoint(endpoint or get_local_endpoint(context)), region=context.s3().region
     )
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
@@ -290,11 +290,11 @@ async def _find_signing_key(context: AdminContext, owner: str) -> Keys:
 
 
 def get_local_endpoint(context: AdminContext) -> str:
-    if context.s3.public_url:
-        return context.s3.public_url
+    if context.s3().public_url:
+        return context.s3().public_url
     federation = context.meta.view.federation()
     if federation is not None and federation.own.s3_url:
         return federation.own.s3_url
     row = context.meta.view.topology().node(context.node)
     port = row.addresses.s3.rpartition(":")[2] if row else ""
-    return f"{context.s3.scheme}://{context.s3.host}:{port}"
+    return f"{context.s3().scheme}://{context.s3().host}:{port}"

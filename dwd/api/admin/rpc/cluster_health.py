@@ -49,6 +49,11 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
         for n in reply.nodes
         if n.maintenance_until_unix_ms
     )
+    reply.reasons.extend(
+        f"node {n.name}: pending restart for {', '.join(n.pending_restart)}; next: dwctl node restart --pending"
+        for n in reply.nodes
+        if n.pending_restart
+    )
     twins = {twin for n in reply.nodes for twin in n.twins_seen}
     reply.reasons.extend(
         f"a copy of node {n.name or n.id} tried to run, and was kept out; the one at {n.grpc} serves: stop the other"

@@ -33,6 +33,7 @@ class JoinResult:
     authority: bytes
     sealed_keyring: bytes = field(repr=False)
     nodes: Mapping[NodeId, str]
+    settings: Mapping[str, str]
 
 
 class _EmptyDirectory:
@@ -85,6 +86,7 @@ def _build_request(joining: JoiningNode) -> pb.JoinRequest:
         zone=joining.domain.zone,
         rack=joining.domain.rack,
         version_newest=joining.version_newest,
+        own_settings=joining.own_settings,
     )
 
 
@@ -95,4 +97,5 @@ def _decode_reply(reply: pb.JoinReply) -> JoinResult:
         authority=reply.authority,
         sealed_keyring=reply.sealed_keyring,
         nodes={NodeId(parse_hex_id(node.id)): node.grpc for node in reply.nodes},
+        settings=dict(reply.settings),
     )

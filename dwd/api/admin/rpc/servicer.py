@@ -65,6 +65,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             addresses=NodeAddresses(grpc=request.grpc, s3=request.s3, admin=request.admin),
             domain=Domain(region=request.region, zone=request.zone, rack=request.rack),
             version_newest=max(OLDEST, request.version_newest),
+            own_settings=frozenset(request.own_settings),
         )
         admitted = await joins.admit_node(self._context, peer.name, joining)
         return pb.JoinReply(
@@ -73,6 +74,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             authority=admitted.authority,
             sealed_keyring=admitted.sealed_keyring,
             nodes=[status.node_info(row) for row in admitted.topology.nodes],
+            settings=admitted.settings,
         )
 
     async def ListWorkers(self, request: pb.ListWorkersRequest, context: Context) -> pb.ListWorkersReply:
@@ -288,7 +290,15 @@ async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) 
             local_request = pb.ListSettingsRequest(local=True)
             return await call(stub.ListSettings, local_request, seconds=PEER_SECONDS, mutation=False)
     rows = (
-        pb.Setting(section=row.section, key=row.key, value=row.value, is_default=row.is_default)
+        pb.Setting(
+            section=row.section,
+            key=row.key,
+            value=row.value,
+            is_default=row.is_default,
+            is_from_cluster=not row.is_own,
+            is_drift=row.is_drift,
+            is_pending=row.is_pending,
+        )
         for row in context.settings()
     )
     return pb.ListSettingsReply(node=hex_id(context.node), settings=rows)

@@ -35,8 +35,8 @@ def look_up_setting(context: AdminContext, name: str) -> AnySetting:
     if name in CATALOGUE:
         return CATALOGUE[name]
     name = name[:NAME_CHARACTERS_SHOWN]
-    if any(name == f"{row.section}.{row.key}" for row in context.settings()):
-        hint = "set it in each node's dwd.toml, which is read at startup; see `dwctl config show`"
+    if any(name == row.name for row in context.settings()):
+        hint = "it belongs to the machine: set it in the node's dwd.toml, and restart; see `dwctl config show`"
     elif near := _find_closest_name(name):
         hint = f"did you mean {near}? Run `dwctl settings list` to list all settings"
     else:

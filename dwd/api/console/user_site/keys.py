@@ -88,7 +88,7 @@ async def _load(view: UserView) -> Content:
         "lifetimes": [*lifetimes, ("", f"at {format_time(ends_unix_ms)}" if ends_unix_ms else "when my access ends")],
         "has_policy": bool(policy),
         "endpoint": get_local_endpoint(node),
-        "region": node.s3.region,
+        "region": node.s3().region,
     }
     return Content(values=values, parts={"keys": {"rows": rows, "now_ms": now_ms}})
 

@@ -32,7 +32,7 @@ class LocalS3Client:
     def __init__(self, services: UserServices, keys: Keys, incoming: MountRequest) -> None:
         self._server, self._keys, self._request_id = services.s3, keys, incoming.record.request_id
         self._sender = incoming.client or incoming.record.sender
-        self._address = ServerAddress(endpoint=_ORIGIN, region=services.node.s3.region)
+        self._address = ServerAddress(endpoint=_ORIGIN, region=services.node.s3().region)
         self._headers = {"host": _HOST, "user-agent": incoming.head.headers.get("user-agent", "")}
 
     async def send(self, bucket: str, request: Request, body: BodySource | None = None) -> Reply:

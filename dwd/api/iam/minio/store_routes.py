@@ -62,7 +62,7 @@ async def describe_store(call: AdminCall) -> Result:
     online = len([device for device in devices if device.state in SERVING])
     return {
         "mode": "offline" if status.health == "unavailable" else "online",
-        "region": call.context.s3.region,
+        "region": call.context.s3().region,
         "deploymentID": status.cluster_id,
         "buckets": {"count": usage.buckets} if usage.HasField("buckets") else unknown,
         "objects": {"count": usage.objects} if usage.HasField("objects") else unknown,

@@ -14,6 +14,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.meta import codec
 from dwd.meta.core.outcome import encode_outcome
 from dwd.net.middleware.chain import Middleware
+from dwd.node.config.running import RunningSettings
 from dwd.node.gateway_workers.daemon.checked_requests import CheckedRequests
 from dwd.node.gateway_workers.daemon.forwarded_requests import ForwardedRequests
 from dwd.node.gateway_workers.local_socket import PassLocal
@@ -37,13 +38,14 @@ class WorkerRpcHandler:
         fragments: FragmentServer,
         middleware: Middleware,
         *,
+        running: RunningSettings,
         await_first_check: Callable[[], Awaitable[None]],
         pass_local: PassLocal | None = None,
         stopping: Callable[[], Admission | None] = lambda: None,
         pins: PinRegistry | None = None,
     ) -> None:
         self.pins = pins or PinRegistry()
-        self._stopping = stopping
+        self._stopping, self._running = stopping, running
         self._middleware, self._await_first_check = middleware, await_first_check
         self.fragments, self.pass_local = fragments, pass_local
         self._network, self._store, self._server = network, store, server
@@ -76,6 +78,8 @@ class WorkerRpcHandler:
                 if (route := network.channels.leads_to(node))
             },
             groups={group: (databases.generation_number(group), databases.version(group)) for group in sound},
+            settings=self._running.current,
+            s3_certificate=self._running.certificate,
             objectives=self._server.meter.objectives,
             suspects=frozenset(filter(str.isascii, self._middleware.suspects.names)),
             suspects_generation=self._middleware.suspects.generation,

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack, suppress
 
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.base.admission import FAILED_DRAIN_SECONDS, Admission
 from dwd.base.errors import DwError, NotFound
@@ -27,7 +28,7 @@ from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.quorum_watch import wait_for_quorum_loss
 from dwd.meta.store.guest import GuestDatabases
 from dwd.meta.view import TOPOLOGY
-from dwd.net.http.reloading_tls import SavedCertificates, load_listener_tls
+from dwd.net.http.reloading_tls import ReloadingTls, SavedCertificates, load_listener_tls
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
@@ -78,6 +79,7 @@ class Gateway:
 
     _store: ErasureBlockStore
     _server: S3Server
+    _tls: ReloadingTls | None
 
     def __init__(self, process: ProcessContext, config: WorkerConfig, line: IpcClient, tasks: Tasks) -> None:
         self._process, self._config, self._line, self._tasks = process, config, line, tasks
@@ -138,13 +140,14 @@ class Gateway:
         upkeep = WorkerRunner(self._tasks, process.clock, process.rng)
         upkeep.add(TrimWorker())
         saved = SavedCertificates(directory=process.paths.identity, keyring=process.keyring, is_read_only=True)
-        if tls := load_listener_tls("s3", settings.tls.s3_certificate, settings.tls.s3_key, saved):
-            upkeep.add(tls)
+        self._tls = load_listener_tls("s3", settings.tls.s3_certificate, settings.tls.s3_key, saved)
+        if self._tls:
+            upkeep.add(self._tls)
         self._server = S3Server(
             ObjectService(context),
             ControlCredentials(meta.view, meta.freshness, process.keyring),
             process.clock,
-            gateway_options(settings, self._config.connections, tls, among=settings.gateway.workers),
+            self._build_options(),
             self._forwarder,
             self._middleware,
         )
@@ -165,6 +168,10 @@ class Gateway:
         if node_id not in self._news.addresses:
             raise NotFound("node.unknown", f"the address of node {hex_id(node_id)} is unknown")
         return self._news.addresses[node_id]
+
+    def _build_options(self) -> GatewayOptions:
+        settings, stored = self._news.settings or self._process.settings, self._news.s3_certificate
+        return gateway_options(settings, self._config.connections, self._tls, stored, among=settings.gateway.workers)
 
     def _check_admission(self) -> Admission:
         self._end_idle_state()
@@ -228,6 +235,8 @@ class Gateway:
         for node, _ in before.addresses.items() - state.addresses.items():
             has_failed = state.addresses.get(node, "").startswith(TUNNEL)
             self._channels.forget(node, leave_seconds=0 if has_failed else CLOSE_GRACE_SECONDS)
+        if (state.settings, state.s3_certificate) != (before.settings, before.s3_certificate):
+            self._server.reconfigure(self._build_options())
         if state.stopping is not None:
             self._listener_state.set_stop_admission(state.stopping)
         self._forwarder.suspected = state.suspects

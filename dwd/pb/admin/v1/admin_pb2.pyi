@@ -586,6 +586,7 @@ class NodeInfo(_message.Message):
     CHILD_CPU_SECONDS_FIELD_NUMBER: _builtins.int
     ARBITER_FIELD_NUMBER: _builtins.int
     LATER_CHANGES_FIELD_NUMBER: _builtins.int
+    PENDING_RESTART_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     name: _builtins.str
     region: _builtins.str
@@ -649,6 +650,10 @@ class NodeInfo(_message.Message):
     def twins_seen(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the nodes that this node has recently seen running twice."""
 
+    @_builtins.property
+    def pending_restart(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The cluster settings whose new values the node applies when it restarts."""
+
     def __init__(
         self,
         *,
@@ -688,10 +693,11 @@ class NodeInfo(_message.Message):
         child_cpu_seconds: _builtins.float | None = ...,
         arbiter: _builtins.bool = ...,
         later_changes: _builtins.int = ...,
+        pending_restart: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "largest_child_bytes", b"largest_child_bytes", "loop_lag_seconds", b"loop_lag_seconds", "memory_bytes", b"memory_bytes", "sync_seconds", b"sync_seconds", "uptime_seconds", b"uptime_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "arbiter", b"arbiter", "audit_behind_seconds", b"audit_behind_seconds", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting", "_child_cpu_seconds", b"_child_cpu_seconds", "_child_failure", b"_child_failure", "_child_failure_age_seconds", b"_child_failure_age_seconds", "_child_memory_bytes", b"_child_memory_bytes", "_clock_offset_seconds", b"_clock_offset_seconds", "_cpu_seconds", b"_cpu_seconds", "_largest_child_bytes", b"_largest_child_bytes", "_loop_lag_seconds", b"_loop_lag_seconds", "_memory_bytes", b"_memory_bytes", "_sync_seconds", b"_sync_seconds", "_uptime_seconds", b"_uptime_seconds", "admin", b"admin", "arbiter", b"arbiter", "audit_behind_seconds", b"audit_behind_seconds", "audit_lost", b"audit_lost", "audit_waiting", b"audit_waiting", "certificate", b"certificate", "child_cpu_seconds", b"child_cpu_seconds", "child_failure", b"child_failure", "child_failure_age_seconds", b"child_failure_age_seconds", "child_memory_bytes", b"child_memory_bytes", "clock_off", b"clock_off", "clock_offset_seconds", b"clock_offset_seconds", "cpu_seconds", b"cpu_seconds", "disk_slow", b"disk_slow", "failed_over", b"failed_over", "full", b"full", "full_since_unix_ms", b"full_since_unix_ms", "grpc", b"grpc", "id", b"id", "largest_child_bytes", b"largest_child_bytes", "later_changes", b"later_changes", "loop_lag_seconds", b"loop_lag_seconds", "maintenance_reason", b"maintenance_reason", "maintenance_until_unix_ms", b"maintenance_until_unix_ms", "memory_bytes", b"memory_bytes", "name", b"name", "pending_restart", b"pending_restart", "rack", b"rack", "region", b"region", "s3", b"s3", "standing", b"standing", "state", b"state", "sync_seconds", b"sync_seconds", "twins_seen", b"twins_seen", "uptime_seconds", b"uptime_seconds", "version", b"version", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__audit_waiting: _TypeAlias = _typing.Literal["audit_waiting"]  # noqa: Y015
     _WhichOneofArgType__audit_waiting: _TypeAlias = _typing.Literal["_audit_waiting", b"_audit_waiting"]  # noqa: Y015
@@ -1590,6 +1596,7 @@ class JoinRequest(_message.Message):
     ZONE_FIELD_NUMBER: _builtins.int
     RACK_FIELD_NUMBER: _builtins.int
     VERSION_NEWEST_FIELD_NUMBER: _builtins.int
+    OWN_SETTINGS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     node_id: _builtins.str
     """The node ID, generated by the joining node."""
@@ -1605,6 +1612,10 @@ class JoinRequest(_message.Message):
     rack: _builtins.str
     version_newest: _builtins.int
     """The newest command version that the joining daemon supports. 0 means an older daemon that supports the first."""
+    @_builtins.property
+    def own_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The cluster settings for which the node's file or environment has a value."""
+
     def __init__(
         self,
         *,
@@ -1619,10 +1630,11 @@ class JoinRequest(_message.Message):
         zone: _builtins.str = ...,
         rack: _builtins.str = ...,
         version_newest: _builtins.int = ...,
+        own_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "certificate_request", b"certificate_request", "grpc", b"grpc", "name", b"name", "node_id", b"node_id", "rack", b"rack", "region", b"region", "s3", b"s3", "sealing_key", b"sealing_key", "version_newest", b"version_newest", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "certificate_request", b"certificate_request", "grpc", b"grpc", "name", b"name", "node_id", b"node_id", "own_settings", b"own_settings", "rack", b"rack", "region", b"region", "s3", b"s3", "sealing_key", b"sealing_key", "version_newest", b"version_newest", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1632,11 +1644,32 @@ Global___JoinRequest: _TypeAlias = JoinRequest  # noqa: Y015
 class JoinReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class SettingsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     AUTHORITY_FIELD_NUMBER: _builtins.int
     SEALED_KEYRING_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     certificate: _builtins.bytes
     """The node certificate, in PEM format."""
@@ -1645,6 +1678,10 @@ class JoinReply(_message.Message):
     sealed_keyring: _builtins.bytes
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___NodeInfo]: ...
+    @_builtins.property
+    def settings(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The cluster's values of node settings, by name."""
+
     def __init__(
         self,
         *,
@@ -1653,10 +1690,11 @@ class JoinReply(_message.Message):
         authority: _builtins.bytes = ...,
         sealed_keyring: _builtins.bytes = ...,
         nodes: _abc.Iterable[Global___NodeInfo] | None = ...,
+        settings: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "cluster_id", b"cluster_id", "nodes", b"nodes", "sealed_keyring", b"sealed_keyring"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "cluster_id", b"cluster_id", "nodes", b"nodes", "sealed_keyring", b"sealed_keyring", "settings", b"settings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1753,12 +1791,21 @@ class Setting(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     VALUE_FIELD_NUMBER: _builtins.int
     IS_DEFAULT_FIELD_NUMBER: _builtins.int
+    IS_FROM_CLUSTER_FIELD_NUMBER: _builtins.int
+    IS_DRIFT_FIELD_NUMBER: _builtins.int
+    IS_PENDING_FIELD_NUMBER: _builtins.int
     section: _builtins.str
     """The section of the settings file. List items have an index, such as "device[0]"."""
     key: _builtins.str
     value: _builtins.str
     """The value, in settings file syntax. For a secret, shows only whether it is set."""
     is_default: _builtins.bool
+    is_from_cluster: _builtins.bool
+    """True if the node takes the value from the cluster settings."""
+    is_drift: _builtins.bool
+    """True if the node's file or environment makes the value differ from the cluster's."""
+    is_pending: _builtins.bool
+    """True if the cluster has another value, which the node applies when it restarts."""
     def __init__(
         self,
         *,
@@ -1766,10 +1813,13 @@ class Setting(_message.Message):
         key: _builtins.str = ...,
         value: _builtins.str = ...,
         is_default: _builtins.bool = ...,
+        is_from_cluster: _builtins.bool = ...,
+        is_drift: _builtins.bool = ...,
+        is_pending: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_default", b"is_default", "key", b"key", "section", b"section", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_default", b"is_default", "is_drift", b"is_drift", "is_from_cluster", b"is_from_cluster", "is_pending", b"is_pending", "key", b"key", "section", b"section", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

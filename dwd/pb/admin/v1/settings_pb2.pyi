@@ -221,7 +221,7 @@ class SettingOnNode(_message.Message):
     node: _builtins.str
     """The name of the node."""
     state: _builtins.str
-    """One of current, lagging, different, unreachable or unaware."""
+    """One of current, lagging, pending restart, drifting, different, unreachable or unaware."""
     uses: _builtins.str
     """The value that the node uses. Empty if unknown."""
     should_use: _builtins.str
@@ -578,21 +578,33 @@ class SettingsInUse(_message.Message):
 
     VERSION_FIELD_NUMBER: _builtins.int
     VALUES_FIELD_NUMBER: _builtins.int
+    PENDING_RESTART_FIELD_NUMBER: _builtins.int
+    DRIFT_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """The settings version in this node's copy of the control group."""
     @_builtins.property
     def values(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The values by key. Settings that this daemon does not know are omitted."""
 
+    @_builtins.property
+    def pending_restart(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The keys whose new values the node applies when it restarts."""
+
+    @_builtins.property
+    def drift(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The keys for which the node's file or environment overrides the cluster's value."""
+
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         values: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        pending_restart: _abc.Iterable[_builtins.str] | None = ...,
+        drift: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["values", b"values", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["drift", b"drift", "pending_restart", b"pending_restart", "values", b"values", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -88,7 +88,7 @@ async def test_link_ends_in_every_region_when_it_or_its_creator_is_revoked(tmp_p
         aiohttp.ClientSession() as session,
     ):
         context = eu.context
-        context.s3 = SimpleNamespace(region="us-east-1")
+        context.s3 = lambda: SimpleNamespace(region="us-east-1")
         await eu.key("u")
         await both.sites[0].put("k", b"x")
 
@@ -162,7 +162,7 @@ class Links:
 @pytest.fixture
 async def links(tmp_path: Path):
     async with iam_world(tmp_path) as world:
-        world.context.s3 = SimpleNamespace(region="us-east-1")
+        world.context.s3 = lambda: SimpleNamespace(region="us-east-1")
         key = await world.admin("CreateAccessKey", user="owner")
         yield Links(world, Keys(access_key=key.id, secret_key=key.secret))
 

@@ -255,7 +255,7 @@ async def test_info_reports_a_failed_device_and_unknown_usage(world: World, monk
     devices = [{"node": "n", "state": state} for state in ("active", "failed", "retired")]
     status = admin_pb2.ClusterStatusReply(nodes=[{"id": "n", "state": "up"}], devices=devices, usage={"buckets": 2})
     monkeypatch.setattr(store_routes, "cluster_status", lambda _: asyncio.sleep(0, status))
-    world.context.s3 = SimpleNamespace(region="us-east-1")
+    world.context.s3 = lambda: SimpleNamespace(region="us-east-1")
     info = await read(world, "info")
     assert [drive["state"] for drive in info["servers"][0]["drives"]] == ["ok", "offline"]
     assert (info["buckets"], list(info["objects"])) == ({"count": 2}, ["error"])

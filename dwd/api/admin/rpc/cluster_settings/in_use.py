@@ -46,7 +46,13 @@ async def report_local_values(context: AdminContext, request: pb.SettingsInUseRe
         setting = CATALOGUE[split_key(key)[0]]
         if setting in _CACHED_VALUES:
             values[key] = setting.kind.show(_CACHED_VALUES[setting](context))
-    return pb.SettingsInUse(version=history.version, values=values)
+    rows = [row for row in context.settings() if row.name in values]
+    return pb.SettingsInUse(
+        version=history.version,
+        values=values | {row.name: row.cluster_text for row in rows},
+        pending_restart=[row.name for row in rows if row.is_pending],
+        drift=[row.name for row in rows if row.is_drift],
+    )
 
 
 async def check_on_nodes(
@@ -115,8 +121,11 @@ def _classify_node(wanted: Mapping[str, str], reported: pb.SettingsInUse, versio
         return "unaware", f"the node's release does not support {split_key(unknown[0])[0]}"
     if all(reported.values[key] == value for key, value in wanted.items()):
         return CURRENT, ""
-    if reported.version < version:
-        return "lagging", f"the node has settings version {reported.version}, not {version}"
-    if reported.version > version:
-        return "different", f"the settings have since changed to version {reported.version}"
-    return "different", "the node has the latest settings but uses a different value"
+    causes = (
+        (reported.version < version, "lagging", f"the node has settings version {reported.version}, not {version}"),
+        (reported.version > version, "different", f"the settings have since changed to version {reported.version}"),
+        (reported.pending_restart, "pending restart", "run `dwctl node restart --pending`"),
+        (reported.drift, "drifting", f"its dwd.toml or environment overrides {', '.join(reported.drift)}"),
+    )
+    unexplained = "different", "the node has the latest settings but uses a different value"
+    return next(((state, why) for applies, state, why in causes if applies), unexplained)

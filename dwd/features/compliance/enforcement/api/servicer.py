@@ -322,7 +322,7 @@ def _plan_disable(scope: Scope, snapshot: Snapshot) -> Plan:
 
 async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
-    if context.s3.scheme != "https":
+    if context.s3().scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
     if CheckId.UNIQUE_USER in checks and not parts.access.holders.read_cached():
         keys = "all keys of local users" if parts.access.accepts_directory_people() else "all keys"

@@ -120,6 +120,6 @@ def _context(desk: Desk, node: Node, layout: MemoryTopology) -> Any:
         healing=healing,
         scrub=SimpleNamespace(period_days=7.0),
         channels=SimpleNamespace(to=desk.channel_to),
-        settings=lambda: [SimpleNamespace(section="s3", key="domain")],
+        settings=lambda: [SimpleNamespace(name="listen.s3")],
         deadline=lambda seconds=PATIENCE_SECONDS: CLOCK.monotonic() + PATIENCE_SECONDS,
     )

@@ -81,7 +81,7 @@ async def test_nothing_changes_when_a_wish_is_refused(desk: Desk) -> None:
     refusals: list[tuple[str, str, dict[str, str], str, str]] = [
         ("heal.pase", "auto", {}, "settings.unknown", "did you mean heal.pace?"),
         ("tier", "smb", {}, "settings.unknown", "did you mean blocks.tier?"),
-        ("s3.domain", "x", {}, "settings.unknown", "dwd.toml"),
+        ("listen.s3", "x", {}, "settings.unknown", "dwd.toml"),
         (PERIOD, "nan", {}, "settings.bad_value", "0.01 to 365 days"),
         (PERIOD, "", {}, "settings.bad_value", "0.01 to 365 days"),
         (EXPOSURE, "5", {"node": "n1"}, "settings.scope", "omit --node"),

@@ -1,0 +1,22 @@
+"""Stores certificates for the S3 listener, with their keys sealed. A setting chooses the one that nodes serve.
+
+All regions receive a stored certificate, but each has its own setting.
+"""
+
+from __future__ import annotations
+
+from dwd.base import gates
+from dwd.base.frozen import frozen
+from dwd.meta.replicated.records import RecordKind
+
+CERTIFICATE_ID = "tls.s3_certificate_id"
+
+
+@frozen
+class S3Certificate:
+    """A certificate chain in PEM. The record's name is the ID, and its secret is the private key."""
+
+    chain: str
+
+
+S3_CERTIFICATES = RecordKind(name="tls.s3_certificate", shape=S3Certificate, since=gates.NODE_SETTINGS)
