@@ -114,6 +114,7 @@ VERBS = {
     "login": "dwctl.commands.api.login",
     "doctor": "dwctl.commands.features.diagnosis.doctor",
     "events": "dwctl.commands.cluster.events",
+    "du": "dwctl.commands.features.du",
     "why": "dwctl.commands.features.diagnosis.why",
     "what-if": "dwctl.commands.cluster.what_if",
     "wait": "dwctl.commands.cluster.wait",
@@ -128,7 +129,7 @@ VERBS = {
 HEADINGS = {
     "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
-    "Data": ("profile", "lifecycle", "trash", "storage-class", "remote", "migrate", "sql"),
+    "Data": ("du", "profile", "lifecycle", "trash", "storage-class", "remote", "migrate", "sql"),
     "Users and access": (
         "user",
         "key",

@@ -79,5 +79,5 @@ def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) 
 def format_quota_usage(found: lifecycle_pb2.QuotaInfo) -> str:
     """Formats the current usage against the limits."""
     size = f"of {format_bytes(found.bytes)}" if found.bytes else "(no limit)"
-    objects = f"of {found.objects:,} objects" if found.objects else "objects (no limit)"
+    objects = f"of {found.objects:,} object versions" if found.objects else "object versions (no limit)"
     return f"{format_bytes(found.used_bytes)} {size}, {found.used_objects:,} {objects}"

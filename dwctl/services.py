@@ -70,6 +70,7 @@ if TYPE_CHECKING:
         trash_pb2_grpc,
         undo_pb2_grpc,
         upgrades_pb2_grpc,
+        usage_pb2_grpc,
         validation_pb2_grpc,
     )
 
@@ -172,6 +173,8 @@ class Services:
     diagnosis: cached_property[diagnosis_pb2_grpc.DiagnosisStub] = _make_stub_property("diagnosis", "DiagnosisStub")
     metrics_pb = _make_messages_property("metrics")
     metrics: cached_property[metrics_pb2_grpc.MetricsStub] = _make_stub_property("metrics", "MetricsStub")
+    usage_pb = _make_messages_property("usage")
+    usage: cached_property[usage_pb2_grpc.DiskUsageStub] = _make_stub_property("usage", "DiskUsageStub")
     monitor_pb = _make_messages_property("monitor")
     monitor: cached_property[monitor_pb2_grpc.MonitorStub] = _make_stub_property("monitor", "MonitorStub")
     operators_pb = _make_messages_property("operators")

@@ -50,6 +50,7 @@ READING = frozenset(
         "dev env",
         "diff",
         "doctor",
+        "du",
         "events",
         "export",
         "failover readiness",

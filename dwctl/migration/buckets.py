@@ -104,7 +104,7 @@ class BucketPlanner:
         client = self._client
         if config.migration:
             return f"is marked as {config.migration}; if that is this server, pass the address as --moved-from"
-        if bucket.objects:
+        if bucket.objects or bucket.noncurrent or bucket.markers:
             return "exists and has objects; empty it"
         if config.lifecycle:
             return "exists and has lifecycle rules, which could delete what is copied; remove them"

@@ -25,10 +25,12 @@ async def list_user_buckets(meta: MetaClient, user: str) -> list[str]:
     return names
 
 
-async def iter_bucket_usage(meta: MetaClient, buckets: Collection[str], *, deadline: float) -> AsyncIterator[Usage]:
+async def iter_bucket_usage(
+    meta: MetaClient, buckets: Collection[str], *, deadline: float, with_parts: bool = False
+) -> AsyncIterator[Usage]:
     """Yields the usage of each bucket in each shard. Raises Unavailable or DeadlineExceeded."""
     for group, names in group_buckets_by_shard(meta, buckets).items():
-        for bucket_usage in await usage_in(meta, group, names, deadline=deadline):
+        for bucket_usage in await usage_in(meta, group, names, deadline=deadline, with_parts=with_parts):
             yield bucket_usage
 
 
@@ -44,7 +46,9 @@ def group_buckets_by_shard(meta: MetaClient, buckets: Collection[str]) -> Mappin
     return names_by_shard
 
 
-async def usage_in(meta: MetaClient, group: GroupId, buckets: Sequence[str], *, deadline: float) -> list[Usage]:
+async def usage_in(
+    meta: MetaClient, group: GroupId, buckets: Sequence[str], *, deadline: float, with_parts: bool = False
+) -> list[Usage]:
     """Returns the usage of `buckets`, which must be sorted, in one shard.
 
     Each page starts at the next requested bucket. This skips unrelated buckets, and needs no more queries than a full
@@ -53,7 +57,7 @@ async def usage_in(meta: MetaClient, group: GroupId, buckets: Sequence[str], *, 
     usages: list[Usage] = []
     start, more = 0, True
     while more and start < len(buckets):
-        query = GetUsage(after=_make_cursor_before(buckets[start]), limit=len(buckets) - start)
+        query = GetUsage(after=_make_cursor_before(buckets[start]), limit=len(buckets) - start, with_parts=with_parts)
         page = await meta.read_group(group, query, deadline=deadline)
         more = page.more
         end = bisect_right(buckets, page.buckets[-1].bucket) if more else len(buckets)

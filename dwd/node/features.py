@@ -19,6 +19,7 @@ from dwd.features.sql.feature import FEATURE as SQL
 from dwd.features.trash.feature import FEATURE as TRASH
 from dwd.features.undo.feature import FEATURE as UNDO
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
+from dwd.features.usage.feature import FEATURE as USAGE
 from dwd.features.vulnerabilities.feature import FEATURE as VULNERABILITIES
 from dwd.node.built_in import BUILT_IN
 
@@ -31,6 +32,7 @@ FEATURES = (
     SLO,
     BACKUP,
     TRASH,
+    USAGE,
     UNDO,
     DRILLS,
     RUNBOOKS,

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from itertools import count
 from typing import TypeVar
 
 from dwd.base.formats.audit.events import encode_event
 from dwd.base.ids import GroupId, NodeId, group_kind
+from dwd.base.versions import Versioning
 from dwd.meta.core.apply import Command
 from dwd.meta.core.audit.commands import AppendActs
 from dwd.meta.core.control.commands import CreateUser
@@ -42,7 +44,11 @@ def _of_control(rng: SeededRng, number: int) -> Command:
 def _of_a_shard(rng: SeededRng, number: int) -> Command:
     """Keys come again, so that objects are replaced and deleted before and behind a cursor."""
     bucket, key, lot = _pick(rng, BUCKETS), _pick(rng, ("k", "ä/", "'")) + str(rng.below(KEYS // 3)), rng.uniform(0, 1)
-    if lot < 0.5:
+    if lot < 0.3:
+        return replace(put(key, 20, "versioned"), etag="20", versioning=Versioning.ENABLED)
+    if lot < 0.35:
+        return DeleteObject(bucket="versioned", key=key, bucket_epoch=1, versioning=Versioning.ENABLED)
+    if lot < 0.6:
         return put(key, 20 + rng.below(100), bucket)
     if lot < 0.8:
         return PutObject(bucket=bucket, key=key, bucket_epoch=1, size=100, etag="ab", blocks=(block(number),))

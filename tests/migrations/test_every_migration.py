@@ -34,6 +34,7 @@ RELEASED = {
     2: "e0f71747101cd5816c679fb2f14f39041c7e6fced5c09916458076fe327ca8a0",
     3: "a9e9117d31a2f2544c80ee8490f1a8d2f89f523b7d127cfd952dd218fefe8b02",
     4: "1c80f836e9f4f2b6eadf2de6be58b2cafa28f6cbf0ceb445d33d2a0c832e20e7",
+    5: "bf88e0df26c1d54896376e953388c1726590f0fa9f2ee90dfb69d24405c6c90c",
 }
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40

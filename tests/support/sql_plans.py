@@ -48,8 +48,19 @@ def find_unbounded_loops(connection: apsw.Connection, sql: str, *, first_row_onl
     sql = re.sub(r"x'[89a-f]\w'", "x'7f'", sql)  # the listing shows a blob as text, which must be UTF-8
     sql = sql.replace("LIMIT -1 OFFSET ?", "")  # this is no limit
     bindings = (None,) * apsw.ext.query_info(connection, sql).bindings_count
-    program = [_Instruction(*row[:4]) for row in connection.execute(f"EXPLAIN {sql}", bindings)]
+    programs: list[list[_Instruction]] = []
+    for row in connection.execute(f"EXPLAIN {sql}", bindings):
+        if row[0] == 0:  # each trigger has a program of its own
+            programs.append([])
+        programs[-1].append(_Instruction(*row[:4]))
     plan = [row[3] for row in connection.execute(f"EXPLAIN QUERY PLAN {sql}", bindings)]
+    for program in programs:
+        yield from _find_loops(connection, sql, plan, program, first_row_only=first_row_only)
+
+
+def _find_loops(
+    connection: apsw.Connection, sql: str, plan: list[str], program: list[_Instruction], *, first_row_only: bool
+) -> Iterator[Loop]:
     roots = dict(connection.execute("SELECT rootpage, tbl_name FROM sqlite_schema"))
     tables = {step.p1: roots[step.p2] for step in program if step.opcode in _OPENS and step.p2 in roots}
     is_sorted = any("TEMP B-TREE" in line or "AUTOMATIC" in line for line in plan)

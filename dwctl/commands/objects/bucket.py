@@ -124,7 +124,7 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     lines = [
         f"bucket {bucket.name}, owned by {bucket.owner}, created {format_utc(bucket.created_unix_ms)}",
         *([f"{bucket.owner} has only created it, and needs a policy to use it"] if bucket.without_grant else []),
-        f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes)}",
+        *_describe_usage(bucket),
         *_describe_quota("quota", limit),
         *_describe_quota("quota across all regions", global_limit),
         *_describe_storage(bucket),
@@ -300,6 +300,18 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
 def _warn(warning: str) -> None:
     if warning:
         chosen_output().note(f"warning: {warning}")
+
+
+def _describe_usage(bucket: admin_pb2.Bucket) -> list[str]:
+    lines = [
+        f"{counted(bucket.objects, 'object', commas=True)}, {format_bytes(bucket.bytes - bucket.noncurrent_bytes)}"
+    ]
+    if bucket.noncurrent or bucket.markers:
+        versions, markers = counted(bucket.noncurrent, "noncurrent version"), counted(bucket.markers, "delete marker")
+        lines.append(f"{versions}, {format_bytes(bucket.noncurrent_bytes)}; {markers}")
+    if bucket.uploads:
+        lines.append(f"{counted(bucket.uploads, 'unfinished upload')}, {format_bytes(bucket.upload_bytes)}")
+    return lines
 
 
 def _describe_quota(title: str, quota: lifecycle_pb2.QuotaInfo | None) -> list[str]:

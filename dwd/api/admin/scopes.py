@@ -32,6 +32,7 @@ _WITHOUT_BUCKET = frozenset(
         "Operators/RenewOperator",
         "Admin/ClusterStatus",
         "Admin/ListBuckets",
+        "DiskUsage/ListBucketUsage",
         "Compliance/SignIn",
         "Compliance/EnrollTotp",
         "Compliance/ConfirmTotp",

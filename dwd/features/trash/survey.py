@@ -49,8 +49,8 @@ class ShardSurvey:
 class Survey:
     """Holds the last known figures of the shards."""
 
-    def __init__(self, context: FeatureContext) -> None:
-        self._meta, self._clock = context.meta, context.clock
+    def __init__(self, context: FeatureContext, *, with_parts: bool = False) -> None:
+        self._meta, self._clock, self._with_parts = context.meta, context.clock, with_parts
         self._reading = asyncio.Semaphore(READS_AT_ONCE)
         self.shards: dict[GroupId, ShardSurvey] = {}
         self.dropped_bytes = 0
@@ -75,7 +75,7 @@ class Survey:
         objects is trash too, unless it has uploads or may lie in a remote tier.
         """
         totals, unowned, stored, packed = self.map_totals(), Counter[str](), Counter[str](), Counter[str]()
-        for usage in self._list_usage():
+        for usage in self.list_usage():
             unowned[usage.bucket] += usage.packed - usage.bytes
             packed[usage.bucket] += usage.packed
             stored[usage.bucket] += usage.stored
@@ -134,7 +134,8 @@ class Survey:
         trash: list[TrashTotal] = []
         more = True
         while more:
-            page = await read(group, GetUsage(after=usage[-1].bucket if usage else ""), deadline=self._deadline())
+            wanted = GetUsage(after=usage[-1].bucket if usage else "", with_parts=self._with_parts)
+            page = await read(group, wanted, deadline=self._deadline())
             usage += page.buckets
             more = page.more
         more = True
@@ -155,13 +156,13 @@ class Survey:
                 is_collecting=bool(counts.gc_waiting or counts.drains_waiting),
             )
 
-    def _list_usage(self) -> list[Usage]:
+    def list_usage(self) -> list[Usage]:
         return [usage for shard in self.shards.values() for usage in shard.usage]
 
     def _find_inexact_buckets(self) -> set[str]:
         """Returns the buckets whose stored bytes do not tell how much of them is trash."""
         has_tiers = any(is_remote_tier_profile(row.name) for row in self._meta.view.topology().settings)
-        return {usage.bucket for usage in self._list_usage() if has_tiers or usage.uploads}
+        return {usage.bucket for usage in self.list_usage() if has_tiers or usage.uploads}
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + READ_SECONDS

@@ -64,6 +64,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import trash_pb2
     from dwd.pb.admin.v1 import undo_pb2
     from dwd.pb.admin.v1 import upgrades_pb2
+    from dwd.pb.admin.v1 import usage_pb2
     from dwd.pb.admin.v1 import validation_pb2
 
 
@@ -701,6 +702,10 @@ class AdminMethods(ABC):
         "Lists everybody who can use a bucket, with the reasons. If ACLs are enabled, it reads all its objects' ACLs. Errors: NotFound; Conflict or Unavailable if this region lacks some of those objects.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends with the principal or key that reaches this many grants. Default and maximum: 2,000."
         return self._call('access', 'BucketAccess', 'ListBucketGrants', {'bucket': bucket, 'after': after, 'limit': limit}, changing=False)
 
+    def list_bucket_usage(self, *, bucket: str | None = None, after: str | None = None) -> usage_pb2.UsagePage:
+        'Lists the usage of buckets, by name. Errors: NotFound, Unavailable.\n\nbucket: Empty means all buckets, including deleted ones that still have a trash.\n\nafter: The `next_after` of the previous page.'
+        return self._call('usage', 'DiskUsage', 'ListBucketUsage', {'bucket': bucket, 'after': after}, changing=False)
+
     def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None, owner: str | None = None) -> admin_pb2.ListBucketsReply:
         "Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.\n\nowner: If set, lists only this user's buckets."
         return self._call('admin', 'Admin', 'ListBuckets', {'after': after, 'limit': limit, 'without_usage': without_usage, 'owner': owner}, changing=False)
@@ -768,6 +773,10 @@ class AdminMethods(ABC):
     def list_fields(self, *, name: str | None = None) -> validation_pb2.ListFieldsReply:
         'Calls Validation/ListFields.\n\nname: The field to list. Empty means all.'
         return self._call('validation', 'Validation', 'ListFields', {'name': name}, changing=False)
+
+    def list_folder_usage(self, *, bucket: str | None = None, prefix: str | None = None, after: str | None = None) -> usage_pb2.UsagePage:
+        'Scans some keys of a prefix, and sums them by folder. A folder can be on several pages. Errors: NotFound.\n\nafter: The `next_after` of the previous page.'
+        return self._call('usage', 'DiskUsage', 'ListFolderUsage', {'bucket': bucket, 'prefix': prefix, 'after': after}, changing=False)
 
     def list_goals(self, *, bucket: str | None = None, after: str | None = None) -> topology_pb2.ListGoalsReply:
         'Lists whether buckets meet their survival goals. Errors: NotFound (no such bucket).\n\nbucket: The bucket to list. Empty means all buckets that have a goal.\n\nafter: The last bucket of the previous page.'

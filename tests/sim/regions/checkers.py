@@ -12,6 +12,7 @@ from typing import Any
 from dwd.base.crdt import merkle
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard.replication import entries
+from dwd.meta.core.shard.usage.schema import IS_OLD
 from dwd.objects.core.names import version_name
 from tests.sim.regions.clients import COMMON_TAG
 from tests.sim.regions.history import History, Versions, records_of, versions_of
@@ -87,6 +88,10 @@ def counters(site: Site) -> Findings:
             off.update({(bucket, "objects"): 1, (bucket, "bytes"): size})
     for bucket, objects, size in site.rows("SELECT bucket, objects, bytes FROM buckets"):
         off.subtract({(bucket, "objects"): objects, (bucket, "bytes"): size})
+    if site.rows("SELECT 1 FROM sqlite_schema WHERE name = 'old_totals'"):
+        off.update((bucket, "old") for (bucket,) in site.rows(f"SELECT bucket FROM versions WHERE {IS_OLD}"))
+        for bucket, count in site.rows("SELECT bucket, noncurrent + markers FROM old_totals"):
+            off[bucket, "old"] -= count
     for row in site.rows(f"SELECT bucket, leaf, {entries.COLUMNS} FROM entries"):
         one = entries.decode_entry(row[2:])
         off[row[0], row[1]] += merkle.digest_of(one.slot.key.encode(), one.slot.name, one.register, one.etag)

@@ -28,6 +28,8 @@ SERIES: dict[str, Any] = {
 SERIES |= {"QueryMetricsReply.step_seconds": 60, "QueryMetricsReply.unreachable": ["n3"], "MetricResult.unit": "By/s"}
 SERIES |= {"MetricResult.query": {"metric": "dwd.gateway.sent", "read": "rate", "by": ["node"]}}
 SERIES |= {"MetricSeries.labels": {"node": "n2"}, "MetricSeries.points": WAVE}
+USAGE: dict[str, Any] = {"UsagePage.next_after": "", "SpaceUsage.name": "photos", "SpaceUsage.created_unix_ms": 1}
+SIZES: dict[str, Any] = {"MetricSeries.labels": {"bucket": "photos"}, "MetricSeries.points": WAVE}
 BUDGET: dict[str, Any] = {"Objective.name": "availability", "Objective.target": 0.999, "Objective.unit": "requests"}
 BUDGET |= {"ObjectiveStanding.state": "burning", "ObjectiveStanding.attained": 0.9996, "SloPeriod.name": "30 days"}
 BUDGET |= {"ObjectiveStanding.budget_left": 0.6, "ObjectiveStanding.burn": [{"window": "5m", "rate": 21.5}]}
@@ -177,6 +179,9 @@ INSTEAD = (
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),
+    Line("du", USAGE),
+    Line("du photos/2026/", USAGE),
+    Line("du --since 7d", USAGE | SIZES),
     Line("trash list", {"ListTrashBucketsReply.next_after": ""}),
     Line("trash list photos", {"ListTrashEntriesReply.next_after": "", "TrashEntryInfo.cause": "delete"}),
     Line("trash restore photos --prefix 2026/"),

@@ -59,7 +59,13 @@ SMALL = {
 }
 """Tables with a small bound. Column names after a table's name mean the rows that agree in these columns."""
 
-ONE_TIME = ("migrations.", "shard.holdings.upgrade", "shard.resharding.merge", "shard.resharding.split.")
+ONE_TIME = (
+    "migrations.",
+    "shard.holdings.upgrade",
+    "shard.resharding.merge",
+    "shard.resharding.split.",
+    "shard.usage.schema.narrow_totals",
+)
 """Functions that read whole tables by design: upgrades, and the making of new databases in a split or a merge."""
 
 _BY_REASON = {
@@ -99,6 +105,10 @@ _BY_REASON = {
         shard.replication.backlog_pages._count SORTS debts
         shard.replication.feed.advance READS entries
         shard.resharding.read._estimate_span READS objects
+        shard.usage.read.sum_folders SORTS objects
+        shard.usage.read.sum_folders SORTS trash
+        shard.usage.read.sum_folders SORTS uploads
+        shard.usage.read.sum_folders SORTS versions
     """,
     "It runs only for data with at most COPIES_MAX references, and each of these rows is one.": """
         shard.trash.keep._weigh READS trash
@@ -143,6 +153,7 @@ _BY_REASON = {
         shard.outbox.read._list_subscriptions SKIPS subscriptions
         shard.read_blocks.read_shard_counts READS buckets
         shard.resharding.read._find_median READS buckets
+        shard.usage.read.count_old_versions READS old_totals
         shard.trash.drop._iter_oldest SORTS trash_totals
     """,
     "Nothing bounds it but a queue that workers empty. A bound needs a new index or a new command.": """
@@ -174,6 +185,9 @@ _BY_REASON = {
         shard.replication.anti_entropy._read_key_entries SKIPS debts
         shard.replication.anti_entropy._read_key_entries SKIPS entries
         shard.trash.drop._select_by_key SKIPS trash
+    """,
+    "It grows with a bucket's unfinished uploads. Only an operator's question and the metric of sizes run it.": """
+        shard.usage.read._decode_usage READS uploads
     """,
 }
 EXCEPTIONS = frozenset(line.strip() for lines in _BY_REASON.values() for line in lines.strip().splitlines())

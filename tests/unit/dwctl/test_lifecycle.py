@@ -51,7 +51,7 @@ def test_day_is_shortened_only_by_who_means_it(dwctl: Dwctl, node: Node) -> None
 
 def test_quota_is_shown_set_and_taken_back(dwctl: Dwctl, node: Node) -> None:
     node.answers["ShowQuota"] = node.answers["SetQuota"] = pb.QuotaInfo(bytes=2048, used_bytes=1024, used_objects=3)
-    assert "1 KiB of 2 KiB, 3 objects (no limit)" in dwctl("bucket", "quota", "b").out
+    assert "1 KiB of 2 KiB, 3 object versions (no limit)" in dwctl("bucket", "quota", "b").out
     assert node.changed == []
     assert dwctl("user", "quota", "ann", "--bytes", "2KiB", "--objects", "7").code == 0
     assert dwctl("bucket", "quota", "b", "--none").code == 0

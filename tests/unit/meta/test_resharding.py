@@ -518,7 +518,7 @@ def test_every_table_of_a_shard_has_its_rule(tmp_path: Path) -> None:
     keyed = {name for name in tables if group.sql("SELECT 1 FROM pragma_table_info(?) WHERE name = 'key'", name)}
     group.close()
     assert sorted([*merge.DISJOINT, *merge.COMBINED, *merge.EMPTIED, *merge.BY_HAND]) == sorted(tables)
-    follow_others = {"members", "foreign_names", "history", "answered"}
+    follow_others = {"members", "foreign_names", "history", "answered", "old_versions"}
     stages = (*trim.STAGES, *(getattr(stage, "first", None) for stage in trim.STAGES))
     assert keyed - follow_others <= {getattr(stage, "table", "") for stage in stages}
 

@@ -144,9 +144,14 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return bucket
 
     async def _add_usage(self, buckets: Mapping[str, pb.Bucket], deadline: float) -> None:
-        async for used in iter_bucket_usage(self._context.meta, buckets, deadline=deadline):
+        async for used in iter_bucket_usage(self._context.meta, buckets, deadline=deadline, with_parts=True):
             bucket = buckets[used.bucket]
-            bucket.objects += used.objects
+            bucket.objects += used.current
+            bucket.noncurrent += used.noncurrent
+            bucket.noncurrent_bytes += used.noncurrent_bytes
+            bucket.markers += used.markers
+            bucket.uploads += used.uploads
+            bucket.upload_bytes += used.upload_bytes
             bucket.bytes += used.bytes
             bucket.packed_bytes += used.packed
             bucket.stored_bytes += used.stored

@@ -62,7 +62,7 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
                     figures.age_seconds = age
     except (TimeoutError, DwError):
         return None
-    figures.objects, figures.bytes, figures.blocks = counts.objects, counts.bytes, counts.blocks
+    figures.objects, figures.bytes, figures.blocks = counts.objects - counts.old_versions, counts.bytes, counts.blocks
     figures.blocks_short, figures.gc_pending = counts.not_fully_redundant, counts.gc_waiting
     return figures
 

@@ -147,7 +147,7 @@ class MinioMetrics:
         objects, sizes = dict.fromkeys(names, 0), dict.fromkeys(names, 0)
         try:
             async for usage in iter_bucket_usage(meta, names, deadline=self._context.deadline(3)):
-                objects[usage.bucket] += usage.objects
+                objects[usage.bucket] += usage.current
                 sizes[usage.bucket] += usage.bytes
         except DwError:
             return []

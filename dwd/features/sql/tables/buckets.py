@@ -43,7 +43,7 @@ async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncG
         sums = {info.name: dict.fromkeys(USAGE, 0) for info in page}
         if not set(USAGE).isdisjoint(scan.columns):
             async for held in iter_bucket_usage(context.meta, sums, deadline=deadline):
-                for column, amount in zip(USAGE, (held.objects, held.bytes, held.stored), strict=True):
+                for column, amount in zip(USAGE, (held.current, held.bytes, held.stored), strict=True):
                     sums[held.bucket][column] += amount
         yield [{**_to_row(info), **sums[info.name]} for info in page]
 

@@ -7,6 +7,7 @@ from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
 from dwd.meta.core.shard.outbox import schema as outbox
 from dwd.meta.core.shard.trash import schema as trash
+from dwd.meta.core.shard.usage import schema as usage
 
 MIGRATIONS = (
     Migration(
@@ -21,4 +22,5 @@ MIGRATIONS = (
     outbox.MIGRATION,
     iam.MIGRATION,
     trash.MIGRATION,
+    usage.MIGRATION,
 )

@@ -52,6 +52,7 @@ from dwd.meta.core.shard.strong.commands import (
 )
 from dwd.meta.core.shard.trash import read as read_trash
 from dwd.meta.core.shard.trash.commands import LocateTrashed, TrashQuery
+from dwd.meta.core.shard.usage import read as read_usage
 from dwd.meta.core.tx import Reader
 
 LONG = (
@@ -63,6 +64,7 @@ LONG = (
     queries.ListUploads,
     queries.ListParts,
     queries.GetUsage,
+    queries.SumFolders,
     queries.GetCounts,
     queries.GcPage,
     queries.RepairPage,
@@ -148,7 +150,9 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
     """Answers the queries of repair, garbage collection, status and replication."""
     match query:
         case queries.GetUsage():
-            return read_blocks.read_bucket_usage(reader, query)
+            return read_usage.read_bucket_usage(reader, query)
+        case queries.SumFolders():
+            return read_usage.sum_folders(reader, query)
         case queries.GetHoldings():
             return holdings.read_block_counts(reader, query)
         case queries.GetCounts():

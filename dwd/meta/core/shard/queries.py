@@ -253,6 +253,42 @@ class GetUsage(ShardQuery[UsageAnswer]):
     bucket: str = ""
     after: str = ""
     limit: int = 1_000
+    with_parts: bool = False
+    """Whether to fill in `upload_bytes`, which reads one row for each part."""
+
+
+@frozen
+class FolderUsage:
+    """The sums of some keys of one folder. `objects` and `bytes` count current objects only."""
+
+    name: str
+    objects: int = 0
+    bytes: int = 0
+    noncurrent: int = 0
+    noncurrent_bytes: int = 0
+    markers: int = 0
+    deleted: int = 0
+    deleted_bytes: int = 0
+    uploads: int = 0
+    upload_bytes: int = 0
+
+
+@frozen
+class FolderUsagePage:
+    folders: tuple[FolderUsage, ...]
+    next: bytes
+    """The `first` of the next page, or empty after the last."""
+
+
+@frozen
+class SumFolders(ShardQuery[FolderUsagePage]):
+    """Sums the keys in [first, end) by their folder below `prefix`. It reads about `limit` rows of each table."""
+
+    bucket: str
+    prefix: str
+    first: bytes
+    end: bytes
+    limit: int = 1_000
 
 
 @frozen

@@ -22,15 +22,14 @@ from dwd.meta.core.shard.queries import (
     FindBlocks,
     GcAnswer,
     GcPage,
-    GetUsage,
     PlacedCount,
     PlacedCounts,
     RepairPage,
-    UsageAnswer,
 )
 from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
-from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts, Usage
+from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts
+from dwd.meta.core.shard.usage.read import count_old_versions
 from dwd.meta.core.tx import Reader, Row, Value
 
 _OWNED = f"SELECT {blocks.OWNED_COLUMNS} FROM blocks"
@@ -216,21 +215,6 @@ def _decode_owned_block(row: Row) -> OwnedBlock:
     )
 
 
-def read_bucket_usage(reader: Reader, query: GetUsage) -> UsageAnswer:
-    limit = cap_page_limit(query.limit)
-    sql = "SELECT bucket, objects, bytes, uploads, packed, stored FROM buckets WHERE "
-    if query.bucket:
-        rows = list(reader.rows(sql + "bucket = ?", (query.bucket,)))
-    else:
-        rows = list(reader.rows(sql + "bucket > ? ORDER BY bucket LIMIT ?", (query.after, limit + 1)))
-    return UsageAnswer(
-        buckets=tuple(
-            Usage(bucket=b, objects=o, bytes=s, uploads=u, packed=p, stored=t) for b, o, s, u, p, t in rows[:limit]
-        ),
-        more=len(rows) > limit,
-    )
-
-
 def read_shard_counts(reader: Reader) -> ShardCounts:
     totals: dict[str, int] = dict(reader.rows("SELECT name, value FROM counters"))
     used = reader.row("SELECT coalesce(sum(objects), 0), coalesce(sum(bytes), 0) FROM buckets") or (0, 0)
@@ -238,6 +222,7 @@ def read_shard_counts(reader: Reader) -> ShardCounts:
     epochs = reader.rows("SELECT layout_epoch, blocks FROM layout_use ORDER BY layout_epoch")
     return ShardCounts(
         objects=used[0],
+        old_versions=count_old_versions(reader),
         bytes=used[1],
         blocks=totals["blocks"],
         not_fully_redundant=totals["degraded"],

@@ -159,7 +159,7 @@ class Change:
 
 @frozen
 class Usage:
-    """Exact counts of one bucket in this shard."""
+    """Exact counts of one bucket in this shard. `objects` and `bytes` include all versions and delete markers."""
 
     bucket: str
     objects: int
@@ -169,6 +169,16 @@ class Usage:
     """The plaintext bytes stored in blocks, counting shared blocks once."""
     stored: int = 0
     """The size of the blocks after compression and encryption, but before erasure coding or replication."""
+    noncurrent: int = 0
+    noncurrent_bytes: int = 0
+    markers: int = 0
+    upload_bytes: int = 0
+    """The size of the parts of unfinished uploads, if the query asked for it."""
+
+    @property
+    def current(self) -> int:
+        """The number of current objects."""
+        return self.objects - self.noncurrent - self.markers
 
 
 @frozen
@@ -199,3 +209,5 @@ class ShardCounts:
     gc_waiting: int
     drains_waiting: int
     epochs: tuple[EpochUse, ...] = field(default=())
+    old_versions: int = 0
+    """How many of `objects` are noncurrent versions or delete markers."""

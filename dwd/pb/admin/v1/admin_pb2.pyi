@@ -1432,7 +1432,9 @@ class Usage(_message.Message):
     buckets: _builtins.int
     """The number of buckets. Like the other fields, it is absent if unknown."""
     objects: _builtins.int
+    """The number of current objects."""
     bytes: _builtins.int
+    """The size of all versions."""
     def __init__(
         self,
         *,
@@ -1988,6 +1990,11 @@ class Bucket(_message.Message):
     CREATED_UNIX_MS_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
+    NONCURRENT_FIELD_NUMBER: _builtins.int
+    NONCURRENT_BYTES_FIELD_NUMBER: _builtins.int
+    MARKERS_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
+    UPLOAD_BYTES_FIELD_NUMBER: _builtins.int
     WITHOUT_GRANT_FIELD_NUMBER: _builtins.int
     TIER_FIELD_NUMBER: _builtins.int
     CRITICALITY_FIELD_NUMBER: _builtins.int
@@ -2005,7 +2012,18 @@ class Bucket(_message.Message):
     profile: _builtins.str
     created_unix_ms: _builtins.int
     objects: _builtins.int
+    """The number of current objects."""
     bytes: _builtins.int
+    """The size of all versions."""
+    noncurrent: _builtins.int
+    """The number of noncurrent versions, without delete markers."""
+    noncurrent_bytes: _builtins.int
+    markers: _builtins.int
+    """The number of delete markers."""
+    uploads: _builtins.int
+    """The number of unfinished multipart uploads."""
+    upload_bytes: _builtins.int
+    """The size of their parts, which `bytes` does not include."""
     without_grant: _builtins.bool
     """If true, the owner has only created the bucket, and needs a policy to use it."""
     tier: _builtins.str
@@ -2036,6 +2054,11 @@ class Bucket(_message.Message):
         created_unix_ms: _builtins.int = ...,
         objects: _builtins.int = ...,
         bytes: _builtins.int = ...,
+        noncurrent: _builtins.int = ...,
+        noncurrent_bytes: _builtins.int = ...,
+        markers: _builtins.int = ...,
+        uploads: _builtins.int = ...,
+        upload_bytes: _builtins.int = ...,
         without_grant: _builtins.bool = ...,
         tier: _builtins.str = ...,
         criticality: _builtins.str = ...,
@@ -2051,7 +2074,7 @@ class Bucket(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "region_warning", b"region_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "name", b"name", "named_key", b"named_key", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier", "without_grant", b"without_grant"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "markers", b"markers", "name", b"name", "named_key", b"named_key", "noncurrent", b"noncurrent", "noncurrent_bytes", b"noncurrent_bytes", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier", "upload_bytes", b"upload_bytes", "uploads", b"uploads", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
     _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015

@@ -498,12 +498,20 @@ class Usage(_message.Message):
     UPLOADS_FIELD_NUMBER: _builtins.int
     PACKED_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
+    NONCURRENT_FIELD_NUMBER: _builtins.int
+    NONCURRENT_BYTES_FIELD_NUMBER: _builtins.int
+    MARKERS_FIELD_NUMBER: _builtins.int
+    UPLOAD_BYTES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     objects: _builtins.int
     bytes: _builtins.int
     uploads: _builtins.int
     packed: _builtins.int
     stored: _builtins.int
+    noncurrent: _builtins.int
+    noncurrent_bytes: _builtins.int
+    markers: _builtins.int
+    upload_bytes: _builtins.int
     def __init__(
         self,
         *,
@@ -513,10 +521,14 @@ class Usage(_message.Message):
         uploads: _builtins.int = ...,
         packed: _builtins.int = ...,
         stored: _builtins.int = ...,
+        noncurrent: _builtins.int = ...,
+        noncurrent_bytes: _builtins.int = ...,
+        markers: _builtins.int = ...,
+        upload_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "objects", b"objects", "packed", b"packed", "stored", b"stored", "uploads", b"uploads"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "markers", b"markers", "noncurrent", b"noncurrent", "noncurrent_bytes", b"noncurrent_bytes", "objects", b"objects", "packed", b"packed", "stored", b"stored", "upload_bytes", b"upload_bytes", "uploads", b"uploads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -555,12 +567,14 @@ class ShardCounts(_message.Message):
     GC_WAITING_FIELD_NUMBER: _builtins.int
     DRAINS_WAITING_FIELD_NUMBER: _builtins.int
     EPOCHS_FIELD_NUMBER: _builtins.int
+    OLD_VERSIONS_FIELD_NUMBER: _builtins.int
     objects: _builtins.int
     bytes: _builtins.int
     blocks: _builtins.int
     not_fully_redundant: _builtins.int
     gc_waiting: _builtins.int
     drains_waiting: _builtins.int
+    old_versions: _builtins.int
     @_builtins.property
     def epochs(self) -> _containers.RepeatedCompositeFieldContainer[Global___EpochUse]: ...
     def __init__(
@@ -573,10 +587,11 @@ class ShardCounts(_message.Message):
         gc_waiting: _builtins.int = ...,
         drains_waiting: _builtins.int = ...,
         epochs: _abc.Iterable[Global___EpochUse] | None = ...,
+        old_versions: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "bytes", b"bytes", "drains_waiting", b"drains_waiting", "epochs", b"epochs", "gc_waiting", b"gc_waiting", "not_fully_redundant", b"not_fully_redundant", "objects", b"objects"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "bytes", b"bytes", "drains_waiting", b"drains_waiting", "epochs", b"epochs", "gc_waiting", b"gc_waiting", "not_fully_redundant", b"not_fully_redundant", "objects", b"objects", "old_versions", b"old_versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2434,23 +2449,126 @@ class GetUsage(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    WITH_PARTS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     after: _builtins.str
     limit: _builtins.int
+    with_parts: _builtins.bool
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
         after: _builtins.str = ...,
         limit: _builtins.int = ...,
+        with_parts: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "limit", b"limit"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "limit", b"limit", "with_parts", b"with_parts"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetUsage: _TypeAlias = GetUsage  # noqa: Y015
+
+@_typing.final
+class FolderUsage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    OBJECTS_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    NONCURRENT_FIELD_NUMBER: _builtins.int
+    NONCURRENT_BYTES_FIELD_NUMBER: _builtins.int
+    MARKERS_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    DELETED_BYTES_FIELD_NUMBER: _builtins.int
+    UPLOADS_FIELD_NUMBER: _builtins.int
+    UPLOAD_BYTES_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    objects: _builtins.int
+    bytes: _builtins.int
+    noncurrent: _builtins.int
+    noncurrent_bytes: _builtins.int
+    markers: _builtins.int
+    deleted: _builtins.int
+    deleted_bytes: _builtins.int
+    uploads: _builtins.int
+    upload_bytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        objects: _builtins.int = ...,
+        bytes: _builtins.int = ...,
+        noncurrent: _builtins.int = ...,
+        noncurrent_bytes: _builtins.int = ...,
+        markers: _builtins.int = ...,
+        deleted: _builtins.int = ...,
+        deleted_bytes: _builtins.int = ...,
+        uploads: _builtins.int = ...,
+        upload_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "deleted", b"deleted", "deleted_bytes", b"deleted_bytes", "markers", b"markers", "name", b"name", "noncurrent", b"noncurrent", "noncurrent_bytes", b"noncurrent_bytes", "objects", b"objects", "upload_bytes", b"upload_bytes", "uploads", b"uploads"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FolderUsage: _TypeAlias = FolderUsage  # noqa: Y015
+
+@_typing.final
+class FolderUsagePage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FOLDERS_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.bytes
+    @_builtins.property
+    def folders(self) -> _containers.RepeatedCompositeFieldContainer[Global___FolderUsage]: ...
+    def __init__(
+        self,
+        *,
+        folders: _abc.Iterable[Global___FolderUsage] | None = ...,
+        next: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["folders", b"folders", "next", b"next"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FolderUsagePage: _TypeAlias = FolderUsagePage  # noqa: Y015
+
+@_typing.final
+class SumFolders(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    FIRST_FIELD_NUMBER: _builtins.int
+    END_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    prefix: _builtins.str
+    first: _builtins.bytes
+    end: _builtins.bytes
+    limit: _builtins.int
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        prefix: _builtins.str = ...,
+        first: _builtins.bytes = ...,
+        end: _builtins.bytes = ...,
+        limit: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "end", b"end", "first", b"first", "limit", b"limit", "prefix", b"prefix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SumFolders: _TypeAlias = SumFolders  # noqa: Y015
 
 @_typing.final
 class Holding(_message.Message):

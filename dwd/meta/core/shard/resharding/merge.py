@@ -22,6 +22,7 @@ from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.trash import schema as trash
 from dwd.meta.core.shard.trash.state import ADD_TOTALS, EXTEND_GAP
+from dwd.meta.core.shard.usage import schema as usage
 from dwd.meta.core.tx import At, Tx, has_version
 
 DISJOINT = (
@@ -55,9 +56,9 @@ They include the tables in which a restore job tracks concurrent changes, so a r
 """
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
-    *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES, *trash.TABLES),
+    *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES, *trash.TABLES, *usage.TABLES),
 )
-"""Tables with their own merge code. A test checks that these four lists cover every table of a shard."""
+"""Tables with their own merge code or triggers. A test checks that these four lists cover every table of a shard."""
 
 _TRASH = {"trash": "NOTHING", "trash_totals": ADD_TOTALS, "trash_gaps": EXTEND_GAP}
 _NAMING_INLINE = ("objects", "versions", "displaced", "drafts", "history")

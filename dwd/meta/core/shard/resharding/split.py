@@ -13,6 +13,7 @@ from typing import LiteralString
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.core.shard.outbox import schema as outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
+from dwd.meta.core.shard.usage import schema as usage
 from dwd.meta.core.tx import Tx, has_version
 
 _INSIDE = "bucket = ?1 AND key >= ?2 AND key < ?3"
@@ -62,6 +63,7 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
     bucket = cut.partition(b"\0")[0].decode()
     unversioned = tx.row("SELECT 1 FROM versions WHERE bucket = ?", (bucket,)) is None
     tx.run(_RECOUNT, (bucket, *bounds.bucket_key_range(bucket), unversioned))
+    usage.narrow_totals(tx, bounds, bucket)
     tx.run("DELETE FROM buckets WHERE NOT (epoch OR objects OR bytes OR uploads OR packed OR stored)")
 
 

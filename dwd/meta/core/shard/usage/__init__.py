@@ -1,0 +1,1 @@
+"""Counts the objects, versions, uploads and trash of buckets and folders."""
