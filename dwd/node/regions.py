@@ -15,6 +15,7 @@ from functools import partial
 
 from dwd.api.admin.context import RegionContext
 from dwd.api.admin.deleted_keys import convert_pages
+from dwd.api.admin.settings.inheritance import list_inherited_settings
 from dwd.api.s3.rpc.forwarding import Forwarding
 from dwd.base.clock import Rng
 from dwd.base.errors import Unavailable
@@ -248,7 +249,8 @@ class NodeRegions:
             sender, call = regions.context.sender, partial(call_delegate, network.channels)
             sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
             serve_delegation(network.server, sender.send_for_leader)
-            links.serve_join_requests(regions.context.enrolment.admit)
+            offer = partial(list_inherited_settings, view, node_context.running.describe)
+            links.serve_join_requests(partial(regions.context.enrolment.admit, list_settings=offer))
             network.certificate.add_listener(links)
             regions._routes = RouteFinder(
                 node=node_context.identity.node_id, meta=objects.meta, links=links, clock=objects.clock

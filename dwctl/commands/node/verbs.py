@@ -164,6 +164,7 @@ def invite(
         list[str] | None, typer.Argument(help="One directory for each disk. Without any, the Debian package joins.")
     ] = None,
     image: Annotated[str, typer.Option(help="Join in a container of this image.")] = "",
+    nodes: Annotated[int, typer.Option(min=1, max=20, help="Print a command for each of this many machines.")] = 1,
     minutes: MinutesOption = 60,
 ) -> None:
     """Print the one command that joins a machine or container, and starts it."""
@@ -174,11 +175,13 @@ def invite(
     if model is None:
         hint = "first run `dwctl node open ADDRESS`, with the address at which they reach this one"
         raise Conflict("node.not_open", "other machines cannot reach this store", hint=hint)
-    reply = client.change(client.stub.CreateJoinToken, client.pb.CreateJoinTokenRequest(minutes=minutes))
+    request = client.pb.CreateJoinTokenRequest(minutes=minutes)
+    replies = [client.change(client.stub.CreateJoinToken, request) for _ in range(nodes)]
     s3 = model.s3 if _is_loopback(model.s3) else f":{model.s3.rpartition(':')[2]}"
-    command = _format_join_command(reply.token, directories or [], image, s3)
-    sink.print_result(as_document(reply) | {"command": command}, command)
-    sink.note(f"run it on the new machine before {format_utc(reply.expires_unix_ms)}; it admits one node")
+    commands = [_format_join_command(reply.token, directories or [], image, s3) for reply in replies]
+    invitations = [as_document(reply) | {"command": line} for reply, line in zip(replies, commands, strict=True)]
+    sink.print_result({"invitations": invitations}, "\n\n".join(commands))
+    sink.note(f"each command joins one machine; run it there before {format_utc(replies[0].expires_unix_ms)}")
 
 
 def _is_loopback(address: str) -> bool:

@@ -97,6 +97,7 @@ def join(
     """Join this cluster to a federation as a new region.
 
     Users, keys, buckets and objects then replicate in both directions. A name that both sides use needs --merge.
+    An empty cluster takes the settings of the inviting region, and stands in for MinIO if that one does.
     """
     if not token_file:
         raise NotFound("remote.secret_file", "--token-file is empty", hint="specify a file, or - for standard input")

@@ -27,7 +27,7 @@ from dwd.base.user_files import read_text
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
 from dwd.node.config.check import check
-from dwd.node.config.drafts import load_draft
+from dwd.node.config.drafts import change_config, load_draft
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
@@ -73,8 +73,7 @@ def prepare_store(
             _write_config(folder, _render_config(folder, listen, as_minio=as_minio), environment, clock)
     except OSError as error:
         raise translate_os_error(error, f"creating a store in {folder}") from error
-    settings = load(config, environment)
-    _require_same_addresses(folder, listen, settings)
+    settings = _apply_addresses(config, listen, environment)
     restore_if_lost(settings, OsFiles(), config)
     if not identity.exists(settings.node.identity_dir):
         if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
@@ -141,11 +140,17 @@ def _write_config(folder: Path, text: str, environment: Mapping[str, str], clock
     write_private(folder / CONFIG, text.encode())
 
 
-def _require_same_addresses(folder: Path, listen: Mapping[str, str], settings: Settings) -> None:
-    for key, address in listen.items():
-        if _parse_address(address) != getattr(settings.listen, key):
-            hint = f"omit --{key}, or change listen.{key} in {folder / CONFIG}"
-            raise Conflict("quickstart.other_address", f"the store in {folder} uses a different address", hint=hint)
+def _apply_addresses(config: Path, listen: Mapping[str, str], environment: Mapping[str, str]) -> Settings:
+    """Writes new client addresses to the file. The gRPC port stays, since dwctl and other nodes know it."""
+    settings = load(config, environment)
+    changed = {key: text for key, text in listen.items() if _parse_address(text) != getattr(settings.listen, key)}
+    if "grpc" in changed:
+        asked, grpc = _parse_address(changed.pop("grpc")), settings.listen.grpc
+        if asked is None or not (grpc.is_wildcard and grpc.port == asked.port):  # as after `dwctl node open`
+            message = f"the store in {config.parent} uses a different address"
+            raise Conflict("quickstart.other_address", message, hint=f"omit --grpc, or change listen.grpc in {config}")
+    values = {f"listen.{key}": text for key, text in changed.items()}
+    return change_config(config, values, environment) if values else settings
 
 
 def _parse_address(text: str) -> Address | None:

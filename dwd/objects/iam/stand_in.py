@@ -1,7 +1,7 @@
 """Records that a store stands in for MinIO, so that its policies mean what they mean there.
 
-Invariant: only a new store gets the marker, and no store loses it. Either change would give the stored policies another
-meaning, and so open access. Restores, joins of regions and rollbacks check this.
+Invariant: only an empty store gets or loses the marker. Either change would give stored policies another meaning, and
+so open access. Restores, joins of regions and rollbacks check this.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ class StandIn:
 STAND_IN = RecordKind(name="minio.stand-in", shape=StandIn)
 MARKER_PATH = STAND_IN.build_path(DEFAULT)
 SET_MARKER = SetRecord(path=MARKER_PATH, body=to_json(StandIn()) + b"\n")
-"""The command with which a restore marks an empty cluster, before it adds any policy."""
+"""The command with which a restore or a join marks an empty cluster, before it adds any policy."""
 CONSOLE_ADMIN = "consoleAdmin"
 _EVERYWHERE = {"Resource": ["arn:aws:s3:::*"]}
 _DIAGNOSTICS = "BandwidthMonitor ConsoleLog OBDInfo Profiling Prometheus ServerInfo ServerTrace TopLocksInfo"
-_POLICIES = {
+PREDEFINED_POLICIES = {
     CONSOLE_ADMIN: [{"Action": ["admin:*"]}, {"Action": ["kms:*"]}, {"Action": ["s3:*"], **_EVERYWHERE}],
     "diagnostics": [{"Action": [f"admin:{name}" for name in _DIAGNOSTICS.split()], **_EVERYWHERE}],
 }
@@ -49,10 +49,21 @@ def stands_in_for_minio(view: ControlView) -> bool:
 async def mark_new_store(meta: MetaClient, clock: Clock, root: str, *, deadline: float) -> None:
     """Stores the marker and MinIO's predefined policies, and grants the IAM API to the user `root`. Idempotent."""
     await ReplicatedRecords(STAND_IN, meta=meta, clock=clock).put(DEFAULT, StandIn())
-    for name, statements in _POLICIES.items():
+    for name, statements in PREDEFINED_POLICIES.items():
         document = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", **entry} for entry in statements]}
         attributes = {CREATED: str(clock.unix_ms()), DOCUMENT: json.dumps(document)}
         with suppress(AlreadyExists):
             edit = build_edit(Entity.POLICY, name, attributes, Verb.CREATE)
             await meta.control(ChangeIam(edits=(edit,)), deadline=deadline)
     await meta.control(ChangeIam(edits=(build_edit(Entity.USER, root, {IAM_API: YES}),)), deadline=deadline)
+
+
+async def unmark_empty_store(meta: MetaClient, *, deadline: float) -> None:
+    """Undoes `mark_new_store`, so that nothing of it passes to the regions that the store joins. Idempotent."""
+    view = meta.view
+    edits = [build_edit(Entity.USER, name, {IAM_API: ""}) for name in view.iam_names(Entity.USER, IAM_API)]
+    policies = PREDEFINED_POLICIES.keys() & view.iam_names(Entity.POLICY)
+    edits += (build_edit(Entity.POLICY, name, {}, Verb.DELETE) for name in sorted(policies))
+    if edits:
+        await meta.control(ChangeIam(edits=tuple(edits)), deadline=deadline)
+    await meta.control(SetRecord(path=MARKER_PATH, body=b""), deadline=deadline)

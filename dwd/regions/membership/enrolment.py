@@ -6,6 +6,7 @@ joining cluster the inviting region's CA, so even the first call uses mutual TLS
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 from dwd.base.clock import Clock
@@ -18,16 +19,17 @@ from dwd.meta.core.control.commands import ChangeIam
 from dwd.meta.core.control.iam.entities import IamEdit
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
-from dwd.objects.iam.stand_in import stands_in_for_minio
+from dwd.objects.iam.stand_in import SET_MARKER, stands_in_for_minio, unmark_empty_store
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
-from dwd.regions.membership.messages import Application, CharterNews
-from dwd.regions.membership.namesakes import list_iam_names, plan_merges
+from dwd.regions.membership.messages import Acceptance, Application
+from dwd.regions.membership.namesakes import is_empty, list_iam_names, plan_merges
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.membership.rpc.links import send_join_request
 from dwd.runtime.turns import run_in_steps
@@ -64,10 +66,17 @@ class Enrolment:
         return await self.paxos.learn(encode_charter(charter), deadline=deadline)
 
     async def join(
-        self, text: str, endpoints: tuple[str, ...], *, merged: tuple[str, ...], deadline: float
+        self,
+        text: str,
+        endpoints: tuple[str, ...],
+        *,
+        merged: tuple[str, ...],
+        take_settings: Callable[[Sequence[SettingEdit]], Awaitable[None]],
+        deadline: float,
     ) -> Federation:
         """Joins a federation with an invitation token. `merged` has the names that may exist on both sides.
 
+        An empty cluster first takes the inviting region's meaning of policies, and its settings.
         Raises InvalidArgument, Conflict, Unavailable, or whatever `admit` raises.
         """
         token, authorities = decode_token(text, clock=self.clock), await self._read_authorities(deadline)
@@ -78,6 +87,7 @@ class Enrolment:
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
         await self.meta.refresh_view(deadline=deadline)
+        names = await run_in_steps(list_iam_names(self.meta.view))
         application = Application(
             cluster=self.cluster,
             endpoints=endpoints,
@@ -86,8 +96,9 @@ class Enrolment:
             version=self.meta.version(CONTROL_GROUP),
             as_minio=stands_in_for_minio(self.meta.view),
             lists_names=True,
-            names=tuple(await run_in_steps(list_iam_names(self.meta.view))),
+            names=tuple(names),
             merged=merged,
+            is_empty=is_empty(self.meta.view, names),
         )
         try:
             reply = await send_join_request(token, application, self.clock, deadline=deadline)
@@ -95,9 +106,24 @@ class Enrolment:
             if error.code in {UNKNOWN_METHOD, "federation.method"}:
                 raise _make_outdated_error("the inviting region") from error
             raise
+        if application.is_empty:  # before it becomes a region, so that a repeated join finishes this
+            if reply.as_minio != application.as_minio:
+                await self._change_meaning(application, deadline)
+            await take_settings(reply.settings)
         return await self.paxos.learn(reply.charter, deadline=deadline)
 
-    async def admit(self, token: str, application: Application) -> CharterNews:
+    async def _change_meaning(self, application: Application, deadline: float) -> None:
+        await self.meta.refresh_view(deadline=deadline)
+        if not is_empty(self.meta.view, await run_in_steps(list_iam_names(self.meta.view))):
+            raise _make_other_meaning_error(application)
+        if application.as_minio:
+            await unmark_empty_store(self.meta, deadline=deadline)
+        else:
+            await self.meta.control(SET_MARKER, deadline=deadline)
+
+    async def admit(
+        self, token: str, application: Application, list_settings: Callable[[], tuple[SettingEdit, ...]] = tuple
+    ) -> Acceptance:
         """Admits the cluster that presented the token with this ID, and returns the new config.
 
         Raises SafetyRefused, or whatever `config_changes.admit` raises.
@@ -108,7 +134,8 @@ class Enrolment:
         charter = (await self.paxos.read_federation(deadline=deadline)).charter
         if application.version < OLDEST_SERVED or not application.lists_names:
             raise _make_outdated_error("the joining cluster")
-        if application.as_minio != stands_in_for_minio(self.meta.view):
+        as_minio = stands_in_for_minio(self.meta.view)
+        if application.as_minio != as_minio and not application.is_empty:
             raise _make_other_meaning_error(application)
         is_witness = any(invite.token == token and invite.witness for invite in charter.invitations)
         if application.has_buckets and is_witness:
@@ -128,27 +155,29 @@ class Enrolment:
         admitted = amend(charter)
         is_new = admitted != charter  # a newcomer whose answer was lost is a voter already, and cannot vote yet
         merges: list[IamEdit] = []
+        settings: tuple[SettingEdit, ...] = ()
         if not any(region.cluster == application.cluster and region.witness for region in admitted.members()):
             await self.meta.refresh_view(deadline=deadline)
             names = await run_in_steps(list_iam_names(self.meta.view))
             merges = plan_merges(names, application.names, application.merged if is_new else ("*",))
+            settings = list_settings()
         if is_new:
             charter = await self.paxos.change(amend, deadline=deadline)
         for start in range(0, len(merges), EDITS_PER_COMMAND):  # only after the vote, because they can end grants
             command = ChangeIam(edits=tuple(merges[start : start + EDITS_PER_COMMAND]))
             await self.meta.control(command, deadline=deadline)
-        return CharterNews(revision=charter.revision, charter=encode_charter(charter))
+        return Acceptance(charter=encode_charter(charter), as_minio=as_minio, settings=settings)
 
     async def _read_authorities(self, deadline: float) -> str:
         return format_ca_bundle(await self.meta.read(GetTopology(), deadline=deadline))
 
 
 def _make_other_meaning_error(application: Application) -> SafetyRefused:
-    which, command = ("joining", "dwd init") if application.as_minio else ("inviting", "dwd quickstart --as-minio")
+    which = "joining" if application.as_minio else "inviting"
     return SafetyRefused(
         "federation.policies_differ",
         f"only the {which} cluster stands in for MinIO, so a shared policy would have two meanings",
-        hint=f"join with a new cluster from `{command}`",
+        hint="join with a cluster that has no buckets, policies or ordinary users yet",
     )
 
 

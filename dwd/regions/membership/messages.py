@@ -7,6 +7,7 @@ from typing import ClassVar
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId
 from dwd.meta.core.control.replication.commands import CharterRow
+from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.region_routes import Route
 from dwd.regions.membership.ports import Ask, Audience
 
@@ -54,7 +55,7 @@ class IamName:
 
 @frozen
 class Application:
-    """A cluster's request to join a federation that invited it. The reply is `CharterNews`."""
+    """A cluster's request to join a federation that invited it. The reply is `Acceptance`."""
 
     cluster: str
     endpoints: tuple[str, ...]
@@ -69,6 +70,17 @@ class Application:
     names: tuple[IamName, ...] = ()
     merged: tuple[str, ...] = ()
     """The names, or patterns, that the operator has declared to be the same in both clusters."""
+    is_empty: bool = False
+    """Whether the cluster has no buckets and no policies of its own, so that it can take either meaning of policies."""
+
+
+@frozen
+class Acceptance:
+    """The reply to an `Application`: the encoded config, and what an empty cluster takes from the inviting one."""
+
+    charter: bytes
+    as_minio: bool
+    settings: tuple[SettingEdit, ...]
 
 
 @frozen

@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 from dwd.base.errors import SafetyRefused
 from dwd.base.units import join_first_few
 from dwd.base.work import Work
+from dwd.meta.core.control.iam.details import INLINE
 from dwd.meta.core.control.iam.entities import (
     AUDIENCES,
     AUTHORITY,
@@ -27,6 +28,7 @@ from dwd.objects.iam.generations import (
     list_deleted_digests,
     list_generations,
 )
+from dwd.objects.iam.stand_in import PREDEFINED_POLICIES
 from dwd.regions.membership.messages import IamName
 
 NAMES_SHOWN_MAX = 50
@@ -70,6 +72,17 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
             names.append(IamName(name=f"{kind.label}/{name}", meaning=meaning))
             yield
     return names
+
+
+def is_empty(view: ControlView, names: Sequence[IamName]) -> bool:
+    """Returns whether the cluster, which has these names, has only what an installation creates."""
+    predefined = {(Entity.POLICY, name) for name in PREDEFINED_POLICIES}
+    installed = {f"{kind.label}/{name}" for kind, name in predefined}
+    return (
+        not next(view.iter_bucket_pages(limit=1))
+        and all(entry.meaning == _ADMINISTRATOR or entry.name in installed for entry in names)
+        and predefined.issuperset(view.list_iam_holders(DOCUMENT, INLINE, Entity.POLICY.reference("")))
+    )
 
 
 def plan_merges(own: Sequence[IamName], joining: Sequence[IamName], merged: Collection[str]) -> list[IamEdit]:

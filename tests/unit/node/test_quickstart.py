@@ -36,7 +36,9 @@ def test_store_keeps_its_key_and_addresses_when_started_again(tmp_path: Path, li
     assert f"AWS_ENDPOINT_URL=http://{listen['s3']}" in variables
     assert (folder / "env").stat().st_mode & 0o777 == 0o600
     with pytest.raises(Conflict, match="a different address"):
-        make(folder, {"s3": "127.0.0.1:9"})
+        make(folder, {"grpc": "127.0.0.1:9"})
+    moved = f"127.0.0.1:{free_ports(1)[0]}"
+    assert str(make(folder, {"s3": moved}).listen.s3) == str(make(folder, {}).listen.s3) == moved
     with pytest.raises(Conflict, match="without MinIO compatibility"):
         prepare_store(folder, {}, {}, clock=SystemClock(), rng=SystemRng(), minio_compatible=True)
 

@@ -5,8 +5,11 @@ It converts gRPC messages, and delegates to `dwd.api.admin.regions` and to the n
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.api.admin import regions
 from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.api.admin.settings.inheritance import inherit_settings
 from dwd.base.crdt.clock import region_of
 from dwd.base.errors import Conflict, DwError
 from dwd.base.ids import job_name
@@ -44,8 +47,9 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         endpoints = await regions.resolve_own_endpoints(
             self._context, tuple(request.endpoints), untried=request.untried
         )
+        inherit = partial(inherit_settings, self._context, by=str(peer_of(context)))
         federation = await self._context.regions.enrolment.join(
-            request.token, endpoints, merged=tuple(request.merge), deadline=deadline
+            request.token, endpoints, merged=tuple(request.merge), take_settings=inherit, deadline=deadline
         )
         info = self._describe_region(federation.own)
         if info.seeding:

@@ -7,6 +7,7 @@ dwd.regions.membership.messages and dwd.regions.accounts.messages. A request is 
 
 from collections import abc as _abc
 from dwd.pb.meta.v1 import federation_pb2 as _federation_pb2
+from dwd.pb.meta.v1 import setting_changes_pb2 as _setting_changes_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -129,12 +130,14 @@ class Application(_message.Message):
     LISTS_NAMES_FIELD_NUMBER: _builtins.int
     NAMES_FIELD_NUMBER: _builtins.int
     MERGED_FIELD_NUMBER: _builtins.int
+    IS_EMPTY_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     authorities: _builtins.str
     has_buckets: _builtins.bool
     version: _builtins.int
     as_minio: _builtins.bool
     lists_names: _builtins.bool
+    is_empty: _builtins.bool
     @_builtins.property
     def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -153,14 +156,41 @@ class Application(_message.Message):
         lists_names: _builtins.bool = ...,
         names: _abc.Iterable[Global___IamName] | None = ...,
         merged: _abc.Iterable[_builtins.str] | None = ...,
+        is_empty: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "lists_names", b"lists_names", "merged", b"merged", "names", b"names", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "is_empty", b"is_empty", "lists_names", b"lists_names", "merged", b"merged", "names", b"names", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Application: _TypeAlias = Application  # noqa: Y015
+
+@_typing.final
+class Acceptance(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHARTER_FIELD_NUMBER: _builtins.int
+    AS_MINIO_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
+    charter: _builtins.bytes
+    as_minio: _builtins.bool
+    @_builtins.property
+    def settings(self) -> _containers.RepeatedCompositeFieldContainer[_setting_changes_pb2.SettingEdit]: ...
+    def __init__(
+        self,
+        *,
+        charter: _builtins.bytes = ...,
+        as_minio: _builtins.bool = ...,
+        settings: _abc.Iterable[_setting_changes_pb2.SettingEdit] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "charter", b"charter", "settings", b"settings"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Acceptance: _TypeAlias = Acceptance  # noqa: Y015
 
 @_typing.final
 class NodeIdReply(_message.Message):

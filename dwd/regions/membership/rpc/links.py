@@ -44,7 +44,7 @@ from dwd.net.rpc.options import channel_options
 from dwd.net.rpc.server import RpcServer
 from dwd.regions.membership.admission import APPLY, JOIN_METHODS, SERVICE, RegionAdmission
 from dwd.regions.membership.endpoints import EndpointSelector
-from dwd.regions.membership.messages import Application, AskNodeId, CharterNews, Greeting, NodeIdReply
+from dwd.regions.membership.messages import Acceptance, Application, AskNodeId, Greeting, NodeIdReply
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Audience, R
 from dwd.runtime.tasks import Tasks
 
@@ -205,7 +205,7 @@ class GrpcLinks:
             first_failure = first_failure or f"{address}: {reason}"
         raise _make_unreachable_error(region, first_failure)
 
-    def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
+    def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[Acceptance]]) -> None:
         """Registers a handler for join requests. The handler is passed the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
@@ -385,9 +385,7 @@ class GrpcLinks:
             _ = self._closing.spawn(self._channels.pop(key).close(LEAVE_SECONDS), name=key.address)
 
 
-async def send_join_request(
-    token: JoinToken, application: Application, clock: Clock, *, deadline: float
-) -> CharterNews:
+async def send_join_request(token: JoinToken, application: Application, clock: Clock, *, deadline: float) -> Acceptance:
     """Sends a join request to the region that issued the token. Raises that region's error, or Unavailable."""
     last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
     for address in token.addresses:
@@ -399,7 +397,7 @@ async def send_join_request(
             try:
                 seconds = deadline - clock.monotonic()
                 return decode_value(
-                    CharterNews, await call(method, encode_value(application), seconds=seconds, mutation=False)
+                    Acceptance, await call(method, encode_value(application), seconds=seconds, mutation=False)
                 )
             except Unavailable as error:
                 silent = error.code.startswith("rpc.")

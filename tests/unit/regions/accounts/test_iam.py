@@ -24,20 +24,24 @@ from dwd.base.errors import (
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import run_to_completion
 from dwd.meta.core.control.commands import DeleteAccessKey
+from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
+from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.iam.generations import list_generations
 from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
-from dwd.objects.iam.stand_in import SET_MARKER
+from dwd.objects.iam.stand_in import SET_MARKER, mark_new_store, stands_in_for_minio
 from dwd.regions.accounts import sender
+from dwd.regions.membership import enrolment as enrolment_module
 from dwd.regions.membership.core import config_changes
-from dwd.regions.membership.enrolment import Application
-from dwd.regions.membership.messages import IamName
-from dwd.regions.membership.namesakes import list_iam_names
+from dwd.regions.membership.enrolment import Application, Enrolment
+from dwd.regions.membership.messages import Acceptance, IamName
+from dwd.regions.membership.namesakes import is_empty, list_iam_names
+from dwd.runtime.clock import SystemClock
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
@@ -260,6 +264,33 @@ async def test_stand_in_for_minio_and_ordinary_cluster_exclude_each_other(region
     await eu.context.meta.control(SET_MARKER, deadline=soon())
     with pytest.raises(SafetyRefused, match="only the inviting"):
         await enrolment.admit("token", ordinary)
+
+
+@pytest.mark.parametrize("as_minio", [True, False])
+async def test_empty_cluster_takes_the_meaning_of_the_inviting_region(tmp_path, monkeypatch, as_minio) -> None:
+    settings = (SettingEdit(key="trash.period", value="1d"),)
+
+    async def admit(_token, application, *_, **__):
+        assert (application.is_empty, application.as_minio) == (True, not as_minio)
+        return Acceptance(charter=b"", as_minio=as_minio, settings=settings)
+
+    monkeypatch.setattr(enrolment_module, "decode_token", Mock())
+    monkeypatch.setattr(enrolment_module, "send_join_request", admit)
+    monkeypatch.setattr(Enrolment, "_read_authorities", AsyncMock(return_value=""))
+    async with object_node(tmp_path) as node, serving(node) as new:
+        await new.admin("CreateUser", name="root", admin=True)
+        await new.admin("DeleteUser", name=USER)
+        if not as_minio:
+            await mark_new_store(node.meta, SystemClock(), "root", deadline=soon())
+        enrolment, take = Enrolment(cluster="c", meta=node.meta, paxos=AsyncMock(), clock=SystemClock()), AsyncMock()
+        await enrolment.join("token", (), merged=(), take_settings=take, deadline=soon())
+        await node.meta.refresh_view(deadline=soon())
+        view = node.meta.view
+        assert stands_in_for_minio(view) == as_minio
+        assert view.iam_names(Entity.POLICY) == view.iam_names(Entity.USER, IAM_API) == []
+        take.assert_awaited_once_with(settings)
+        await new.admin("PutIamPolicy", name="own", document=policy(("Allow", "*", "c/*")))
+        assert not is_empty(view, run_to_completion(list_iam_names(view)))
 
 
 async def test_join_refuses_names_that_both_clusters_use_for_different_things(regions, tmp_path, monkeypatch) -> None:
