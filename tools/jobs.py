@@ -138,6 +138,9 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         **PREFIX,
     },
     "cluster.verify": {"pages": "`yes` reads every fragment, instead of checking that it exists."},
+    "device.add": {"node*": "The node's name or ID.", "path*": "The directory on that node."},
+    "device.replace": {**DEVICE, "path": "The directory on the new disk. Default: that of the device."},
+    "node.restart": {"nodes": "Names or IDs, separated by commas. Default: the nodes with a pending restart."},
     **dict.fromkeys(("device.drain", "device.retire", "device.undrain"), DEVICE),
     "drill.run": {
         "scenario*": "A scenario from `dwctl drill list`.",

@@ -29,6 +29,7 @@ TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all o
 OLD_VERSION_COUNTS = _gate(23, "Shards count noncurrent versions and delete markers apart from current objects.")
 REMOTE_OPTIONS = _gate(23, "Mirrors can leave out tags, and remotes can use a node's role.")
 NODE_SETTINGS = _gate(23, "The cluster stores node settings and S3 certificates.")
+ADDED_DEVICES = _gate(23, "dwctl can add disks to a running node, and restart nodes.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

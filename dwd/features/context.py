@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import wraps
 from pathlib import Path
@@ -34,7 +34,7 @@ class FeatureContext(AdminContext):
     vfs: str
     """The name of the SQLite VFS that all databases use. An empty name selects the system's default VFS."""
     paths: Paths
-    device_paths: tuple[Path, ...]
+    device_paths: Sequence[Path]
     middleware: Middleware
     health: Health
     tasks: Tasks

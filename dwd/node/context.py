@@ -5,6 +5,7 @@ from __future__ import annotations
 import resource
 from collections.abc import Callable
 from dataclasses import field
+from pathlib import Path
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.frozen import frozen
@@ -63,9 +64,20 @@ class NodeContext(ProcessContext):
     """How the file descriptor limit is divided between storage and the connections of each listener."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
+    device_paths: list[Path]
+    """The node's device directories. Unlike those of `settings`, they change when an operator adds a disk."""
     passes: Passes = field(default_factory=lambda: Passes(SystemClock()))
     middleware: Middleware = field(default_factory=Middleware)
     """The middleware chain, whose checks and observers apply to all APIs."""
+
+
+@frozen
+class Restart:
+    """Lets the daemon restart itself: `begin` stops it gracefully, and its command then runs again."""
+
+    config: Path | None
+    """The settings file that the next start reads."""
+    begin: Callable[[], None]
 
 
 def load_context(
@@ -116,5 +128,6 @@ def load_context(
         ),
         on_fatal=on_fatal,
         ports=ports,
+        device_paths=[device.path for device in settings.devices],
         passes=Passes(clock, PassDirectory(files=files, path=paths.scan_progress_dir)),
     )

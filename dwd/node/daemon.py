@@ -19,6 +19,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import structlog
 
@@ -31,7 +32,7 @@ from dwd.meta.view import TOPOLOGY
 from dwd.node.background import Background
 from dwd.node.collector import MetricsPush, export_traces
 from dwd.node.config.settings import Settings
-from dwd.node.context import NodeContext, load_context
+from dwd.node.context import NodeContext, Restart, load_context
 from dwd.node.data_dir.paths import paths_of
 from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import start_workers
@@ -93,7 +94,10 @@ class Daemon:
         notifier: Notifier,
         ports: Ports,
         set_up: SetUp | None = None,
+        config: Path | None = None,
     ) -> None:
+        self._restart = Restart(config=config, begin=self._begin_restart)
+        self.wants_restart = False
         self._settings = settings
         self._ports = ports
         self._on_stop = on_stop
@@ -146,6 +150,7 @@ class Daemon:
         serve_at = node_context.clock.monotonic() + SET_UP_SECONDS_MAX if bootstrap is None else math.inf
         background = replace(background, is_setting_up=partial(self._is_setting_up, background.barrier, serve_at))
         listeners = self._listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
+        listeners.context.components[Restart] = self._restart
         if bootstrap is not None:
             await create_initial_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
             await propose_cluster(
@@ -201,6 +206,10 @@ class Daemon:
             context.epochs.require_unfenced()
         self._stack.callback(discard_copies_if_fenced, context)
         return context
+
+    def _begin_restart(self) -> None:
+        self.wants_restart = True
+        self._on_stop()
 
     def _fail(self, error: BaseException) -> None:
         if self.failure is None:

@@ -71,7 +71,7 @@ def build_feature_context(
         files=node_context.files,
         vfs=node_context.vfs,
         paths=node_context.paths,
-        device_paths=tuple(device.path for device in node_context.settings.devices),
+        device_paths=node_context.device_paths,
         middleware=node_context.middleware,
         health=build_health_checks(node_context.identity.node_id, network, metadata, background),
         tasks=background.tasks,
@@ -92,7 +92,7 @@ def _list_components(background: Background) -> Iterator[object]:
     yield from (metadata.databases, metadata.audit, metadata.trail_parts, background.network.server)
     yield from (background.store, background.router, background.purges, background.remotes)
     yield from (background.runner, background.failover, background.object_context)
-    yield background.copy.status
+    yield from (node, background.storage.monitor, background.copy.status)
     if (disk := background.metadata_disk) is not None:
         file_system = find_file_system_id(node.paths.data)
         yield LocalDisks(devices=background.storage.fragments, metadata=disk, metadata_file_system=file_system)

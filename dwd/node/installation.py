@@ -34,7 +34,7 @@ def describe_installation(node_context: NodeContext) -> Installation:
     return Installation(
         name=settings.node.name,
         data=settings.node.data_dir,
-        devices=tuple(device.path for device in settings.devices),
+        devices=node_context.device_paths,
         listeners=(
             _describe_listener("s3", settings.listen.s3, settings.tls.s3_certificate),
             _describe_listener(

@@ -12,6 +12,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.verify_job import VerifyKind
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.store import ErasureBlockStore
+from dwd.cluster.decommission.device_add import DeviceAddKind, DeviceReplaceKind
 from dwd.cluster.decommission.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.cluster.decommission.device_retire import DeviceRetireKind
 from dwd.cluster.decommission.drain import DrainKind, UndrainKind
@@ -64,6 +65,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     mirrors = MirrorRecords(meta, clock)
     pin_guard = PinGuard(context.get(Context).pins.ask_cluster, clock)
     nodes = Nodes(meta, GrpcCertificates(context.channels), clock)
+    fleet = GrpcDeviceFleet(context.node, context.channels)
     return (
         VerifyKind(meta=meta, recount=recount, found=store.reports, clock=clock),
         DrainKind(survey),
@@ -77,10 +79,12 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
             clock=clock,
             bytes_per_second=min(context.get(Repair).bytes_per_second, CEILING_BYTES),
         ),
+        DeviceAddKind(survey, fleet),
+        DeviceReplaceKind(survey, fleet),
         DeviceDrainKind(survey),
         DeviceUndrainKind(survey),
         DeviceRetireKind(survey),
-        ScrubKind(meta, GrpcDeviceFleet(context.node, context.channels)),
+        ScrubKind(meta, fleet),
         CopyKind(places, target_guard),
         *build_bulk_delete_kinds(meta, clock, regions.failover.gate.find_pending_senders),
         SplitKind(Steps(meta, clock)),

@@ -14,6 +14,7 @@ import sys
 import threading
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NoReturn
 
 import structlog
 import uvloop
@@ -71,9 +72,22 @@ def run_daemon(
     record_settings(OsFiles(), paths_of(settings), config)
     STARTS.add(1)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        code = runner.run(_serve(settings, ports or Ports(), notifier or create_notifier(os.environ), set_up))
+        code = runner.run(_serve(settings, ports or Ports(), notifier or create_notifier(os.environ), set_up, config))
+    if code is None:
+        _run_command_again()
     _exit_if_a_disk_hangs(code)
     return code
+
+
+def _run_command_again() -> NoReturn:
+    """Replaces this process with a new run of its command, which reads all settings anew.
+
+    The process ID stays, so a container, systemd or the supervisor sees no exit. The supervisor releases a daemon from
+    standby only once.
+    """
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os.execv(sys.executable, [sys.executable, *(word for word in sys.orig_argv[1:] if word != "--standby")])  # noqa: S606
 
 
 def _exit_if_a_disk_hangs(code: int) -> None:
@@ -98,7 +112,10 @@ def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
         _log.info("file descriptors", **facts)
 
 
-async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: SetUp | None) -> int:
+async def _serve(
+    settings: Settings, ports: Ports, notifier: Notifier, set_up: SetUp | None, config: Path | None
+) -> int | None:
+    """Runs the node, and returns the exit code, or None if it is to start again."""
     gc.set_threshold(*GC_THRESHOLDS)
     stopping, signaled = asyncio.Event(), asyncio.Event()
     loop = asyncio.get_running_loop()
@@ -110,14 +127,13 @@ async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: S
 
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, handle_signal)
-    while True:
-        daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up)
-        await _run_until_stopped(daemon, stopping, notifier)
-        if signaled.is_set() or not daemon.must_rejoin:
-            _log.info("stopped")
-            return Exit.DONE if daemon.failure is None else Exit.FAILED
-        _log.warning("starting again, to rejoin the node that was restored")
-        stopping.clear()
+    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up, config=config)
+    await _run_until_stopped(daemon, stopping, notifier)
+    if signaled.is_set() or not (daemon.must_rejoin or daemon.wants_restart):
+        _log.info("stopped")
+        return Exit.DONE if daemon.failure is None else Exit.FAILED
+    _log.warning("starting again, " + ("to rejoin the node that was restored" if daemon.must_rejoin else "as ordered"))
+    return None
 
 
 async def _run_until_stopped(daemon: Daemon, stopping: asyncio.Event, notifier: Notifier) -> None:
@@ -129,7 +145,7 @@ async def _run_until_stopped(daemon: Daemon, stopping: asyncio.Event, notifier: 
         deprioritize_other_threads()
         _log.info("serving", **daemon.describe_listeners())
         await stopping.wait()
-        if not daemon.must_rejoin:
+        if not (daemon.must_rejoin or daemon.wants_restart):
             notifier.report_stopping()
         if daemon.set_up_error is not None:
             raise daemon.set_up_error

@@ -79,7 +79,7 @@ class Storage:
                 open=host.open,
                 remove=host.fragments.remove,
             )
-            opener = DeviceOpener(setup, settings.devices)
+            opener = DeviceOpener(setup, settings.devices, node_context.device_paths)
             tasks = await stack.enter_async_context(Tasks("devices", lambda _name, error: node_context.on_fatal(error)))
             monitor = DeviceMonitor(opener=opener, tasks=tasks)
             await monitor.start()

@@ -1,4 +1,4 @@
-"""dwctl device: lists, drains and retires the nodes' storage devices (disks)."""
+"""dwctl device: lists, adds, replaces, drains and retires the nodes' storage devices (disks)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
+from dwctl.jobs import ForceLastJobFlags, JobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
@@ -97,6 +97,32 @@ def _format_avoidance(device: devices_pb2.Device) -> str:
         why = [] if avoidance.breaker == "closed" else [f"breaker {avoidance.breaker}"]
         parts.append(f"{avoidance.node_name} ({', '.join([*why, *(['slow'] if avoidance.sluggish else [])])})")
     return ", ".join(parts) or "-"
+
+
+@app.command(epilog="Example: dwctl device add n2 /var/lib/dwd/disk2")
+def add(
+    client: Client,
+    sink: Output,
+    flags: ForceLastJobFlags,
+    node: Annotated[str, typer.Argument(metavar="NODE", help="Node name or ID.")],
+    path: Annotated[str, typer.Argument(metavar="PATH", help="Empty directory on the disk, as the daemon sees it.")],
+) -> None:
+    """Add a disk to a running node. The node keeps it after a restart."""
+    run_job(client, sink, "device.add", {"node": node, "path": path}, flags)
+
+
+@app.command(epilog="Example: dwctl device replace 5f0c1d2e /var/lib/dwd/disk3")
+def replace(
+    client: Client,
+    sink: Output,
+    flags: JobFlags,
+    device: DeviceArgument,
+    path: Annotated[
+        str, typer.Argument(metavar="[PATH]", help="Empty directory on the new disk; default: that of the device.")
+    ] = "",
+) -> None:
+    """Add a disk to a device's node, move or rebuild the device's data, and retire the device."""
+    run_job(client, sink, "device.replace", drop_empty(device=device, path=path), flags)
 
 
 @app.command(epilog="Example: dwctl device drain 5f0c1d2e --dry-run")

@@ -1,4 +1,4 @@
-"""dwctl node: lists nodes, issues join tokens, and drains, replaces or removes nodes."""
+"""dwctl node: lists nodes, issues join tokens, and restarts, drains, replaces or removes nodes."""
 
 from __future__ import annotations
 
@@ -197,6 +197,20 @@ def _format_join_command(token: str, directories: list[str], image: str, s3: str
         program = ["docker", "run", "--detach", "--name", "dwd", "--network", "host", "--restart", "unless-stopped"]
         program += ("--stop-timeout", "60", *(f"--volume={path}:{path}" for path in directories), image)
     return shlex.join((*program, "server", *directories, "--address", s3, "--join", token))
+
+
+@app.command(epilog="Example: dwctl node restart --pending; dwctl node restart n2")
+def restart(
+    client: Client,
+    sink: Output,
+    flags: ForceLastJobFlags,
+    nodes: Annotated[list[str] | None, typer.Argument(metavar="[NODE]...", help="Node names or IDs.")] = None,
+    pending: Annotated[bool, typer.Option("--pending", help="Restart the nodes that have settings to apply.")] = False,
+) -> None:
+    """Restart nodes one at a time, each only while that is safe. A node that does not return stops the job."""
+    if bool(nodes) == pending:
+        raise InvalidArgument("dwctl.nodes", "name the nodes, or pass --pending", hint="see `dwctl status`")
+    run_job(client, sink, "node.restart", {"nodes": ",".join(nodes)} if nodes else {}, flags)
 
 
 @app.command(epilog="Example: dwctl node drain n2 --dry-run")

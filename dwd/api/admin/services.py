@@ -23,17 +23,21 @@ from dwd.api.plugins.access import (
 from dwd.api.plugins.feature import Service
 from dwd.net.middleware.request import Effect
 
+_NODE_ORDERS = "dwd.node.rpc.node_orders:NodeOrdersServicer"
+
 BUILT_IN_SERVICES = (
     Service(
         name="Admin",
         proto="admin",
         build="dwd.api.admin.rpc.servicer:AdminServicer",
-        builds=dict.fromkeys(("ClusterStatus", "NodeStatus"), "dwd.api.admin.rpc.status:StatusServicer"),
+        builds=dict.fromkeys(("ClusterStatus", "NodeStatus"), "dwd.api.admin.rpc.status:StatusServicer")
+        | {"RestartDaemon": _NODE_ORDERS},
         access={
             "ClusterStatus": STATUS_OR_NODE,
             "NodeStatus": STATUS_OR_NODE,
             "CreateJoinToken": ADMIN,
             "Join": Access(joiners=True, effect=Effect.ADMIN),
+            "RestartDaemon": NODES_ONLY,
             "ListWorkers": STATUS_OR_NODE,
             "SetWorker": OPERATE_OR_NODE,
             "ListSettings": READ_OR_NODE,
@@ -170,7 +174,13 @@ BUILT_IN_SERVICES = (
         name="Devices",
         proto="devices",
         build="dwd.api.admin.rpc.devices:DevicesServicer",
-        access={"ListDevices": STATUS_OR_NODE, "SetScrubPeriod": OPERATE, "OrderScrub": NODES_ONLY},
+        builds={"AddDevice": _NODE_ORDERS},
+        access={
+            "ListDevices": STATUS_OR_NODE,
+            "SetScrubPeriod": OPERATE,
+            "OrderScrub": NODES_ONLY,
+            "AddDevice": NODES_ONLY,
+        },
     ),
     Service(
         name="Events",

@@ -153,7 +153,7 @@ class DeviceDrainKind:
 
     async def _require_draining(self, device: DeviceId, name: str) -> None:
         row = await read_device_row(self._survey, device)
-        if row is None or not row.draining:
+        if row is None or not (row.draining or row.state in FINAL_STATES):
             raise Conflict("device.taken_back", f"{name} was undrained while the job was running")
 
     async def _remove_from_layout(self, job: RunningJob, device: DeviceId) -> None:

@@ -37,7 +37,22 @@ class ScrubProgress:
     found: int = 0
 
 
+@frozen
+class NewDevice:
+    """A directory that a node adds. `neighbors` are those of the node's devices on the same file system."""
+
+    path: str
+    device: DeviceId | None
+    neighbors: tuple[str, ...]
+
+
 class DeviceFleet(Protocol):
+    async def add_device(
+        self, node: NodeId, path: str, *, replaces: DeviceId | None = None, dry_run: bool = False
+    ) -> NewDevice:
+        """Has the node use a directory, or that of `replaces` if `path` is empty. Safe to repeat."""
+        ...
+
     async def devices(self, order: str) -> Mapping[DeviceId, ScrubProgress]:
         """Fetches every registered device's progress on the scrub request with the id `order`."""
         ...

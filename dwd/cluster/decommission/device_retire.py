@@ -121,7 +121,7 @@ class DeviceRetireKind(JobKind):
         """Tells the operator what to do with the disk, and with the node if this was its last device."""
         topology = self._survey.meta.view.topology()
         row = topology.device(device)
-        reuse = "mount an empty disk at its path and restart the node, or remove it from `[[device]]` in dwd.toml"
+        reuse = "remove its disk, and its `[[device]]` if dwd.toml lists it; `dwctl device add` adds another"
         others = row is not None and any(
             sibling.node == row.node and sibling.state not in FINAL_STATES for sibling in topology.devices
         )

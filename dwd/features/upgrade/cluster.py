@@ -7,15 +7,16 @@ from functools import partial
 
 from dwd.base.ids import NodeId
 from dwd.base.policy import Goal
-from dwd.cluster.failover.core.preflight import run_preflight_checks
+from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.survival.assessor import Assessor
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.features.slo.core.burns import Burn
 from dwd.features.slo.reader import SloReader
 from dwd.features.upgrade.core.canary import QUANTILE, Served
 from dwd.features.upgrade.core.missing_fragments import explain_missing_fragments
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot
-from dwd.features.upgrade.rpc.snapshot import take_snapshot
+from dwd.features.upgrade.rpc.snapshot import restart_daemon, take_snapshot
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.net.rpc.channels import Channels
 from dwd.runtime.observability.query import NODE, NOW, Match, Matcher, MetricHistory, Query, Read
@@ -52,11 +53,18 @@ class LiveCluster:
 
         With `forced`, it omits the reasons that an operator may override.
         """
+        verdict = await self._check(await self._assessor.picture(), going)
+        return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
+
+    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
         picture = await self._assessor.picture()
-        verdict = await self._survey.aside(
+        verdict, caveats = await self._check(picture, going), picture.stock.list_caveats()
+        return (*verdict.blockers, *(text for text in verdict.refusals if text not in caveats))
+
+    async def _check(self, picture: SurvivalSnapshot, going: Collection[NodeId]) -> Preflight:
+        return await self._survey.aside(
             partial(run_preflight_checks, picture, frozenset(going), self._survey.policies())
         )
-        return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
 
     async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
         return await self._survey.aside(partial(explain_missing_fragments, await self._assessor.picture(), going))
@@ -64,6 +72,9 @@ class LiveCluster:
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Tries to transfer Raft leaderships, and the votes of an only voter, away from the nodes in `going`."""
         await self._handing.try_transfers(job, partial(self._handing.plan_moves_away, going=going))
+
+    async def restart(self, node: NodeId, run: int) -> int:
+        return await restart_daemon(self._channels, node, run)
 
     async def served(self, seconds: int) -> tuple[Served, ...]:
         """Returns the request count, error count and latency per node and operation over the last `seconds`."""

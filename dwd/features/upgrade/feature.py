@@ -45,6 +45,7 @@ FEATURE = Feature(
         ),
     ),
     jobs=(
+        JobSpec("node.restart", RUNNING, _JOBS, costly_plan=True),
         JobSpec("upgrade.finalize", ADMINS, _JOBS),
         JobSpec("upgrade.regions", RUNNING, _JOBS, endless=True, costly_plan=True, starts=_FINALIZES),
         JobSpec("upgrade.roll", RUNNING, _JOBS, costly_plan=True, starts=_FINALIZES),

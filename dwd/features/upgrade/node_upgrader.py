@@ -1,4 +1,4 @@
-"""Moves nodes from one release to another, stage by stage (`dwd.features.upgrade.core.values.Stage`).
+"""Restarts nodes, as into another release, stage by stage (`dwd.features.upgrade.core.values.Stage`).
 
 One node, called the runner, holds the upgrade job's lease and runs the job. Another node takes over if it fails.
 
@@ -23,6 +23,7 @@ Invariants:
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -94,7 +95,7 @@ def poll_seconds(snapshot: ClusterSnapshot, waited_seconds: float) -> float:
 
 
 @dataclass(slots=True, kw_only=True)
-class _Waiting:
+class Waiting:
     """The in-memory wait state of a node in its current stage. It is lost when another runner takes over the job."""
 
     since: float
@@ -104,10 +105,136 @@ class _Waiting:
     least_left: int | None = None
 
 
-class NodeUpgrader:
-    """Upgrades nodes, or rolls them back if `back` is set. Each runner of the job creates its own instance.
+class StagedRestart(ABC):
+    """Takes nodes through the stages of a restart. Each runner of the job creates its own instance.
 
-    If `heals` is set, a node counts as done only once the redundancy of the data is restored.
+    A subclass says how a node is restarted, and where its progress is stored. If `heals` is set, a node counts as done
+    only once the redundancy of the data is restored.
+    """
+
+    def __init__(
+        self, context: UpgradeContext, job: RunningJob, *, by: str, reason: str, leave_seconds: int, heals: bool
+    ) -> None:
+        self._context, self._job, self._clock = context, job, context.clock
+        self._by, self._reason, self._leave_seconds, self._heals = by, reason, leave_seconds, heals
+        self._wave: set[str] = set()
+        self._waiting: dict[tuple[str, Stage], Waiting] = {}
+
+    @abstractmethod
+    async def _request_switch(
+        self, passage: NodeUpgrade, snapshot: ClusterSnapshot, installation: Installation | None, waiting: Waiting
+    ) -> tuple[str, bool]:
+        """Requests the node's restart, once that is safe. Returns why it is not back, and whether that is permanent."""
+
+    @abstractmethod
+    async def _read_installation(self, node: NodeSnapshot) -> Installation | None:
+        """Returns what the node's supervisor reports, or None."""
+
+    @abstractmethod
+    async def _save_progress(self, passage: NodeUpgrade) -> NodeUpgrade: ...
+
+    async def complete_node_upgrades(self, passages: Sequence[NodeUpgrade]) -> None:
+        """Moves each node through its stages until it is done, has failed or was removed from the cluster."""
+        self._waiting, self._wave = {}, {progress.node for progress in passages}
+        while passages:
+            snapshot = await self._context.cluster.snapshot()
+            passages = [
+                progress for progress in passages if progress.is_in_progress and progress.node in snapshot.nodes
+            ]
+            if any(progress.stage is Stage.LEAVING for progress in passages):
+                passages = await self._hand_off_leaders_and_clients(passages, snapshot)
+                continue
+            moved = [await self._advance(progress, snapshot) for progress in passages]
+            passages = [passage for passage, _ in moved]
+            if blockers := [blocker for _, blocker in moved if blocker]:
+                await self._job.report(blocker="; ".join(blockers))
+                in_stage_ms = self._clock.unix_ms() - max(progress.stage_unix_ms for progress in passages)
+                await self._job.wait(poll_seconds(snapshot, in_stage_ms / 1000))
+
+    async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
+        return await self._enter_stage(passage, Stage.FAILED, reason)
+
+    async def _hand_off_leaders_and_clients(
+        self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot
+    ) -> list[NodeUpgrade]:
+        names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
+        going = [snapshot.nodes[name].row.node for name in names]
+        await publish_restart_notices(self._context, self._job, going, by=self._by, reason=self._reason)
+        if len(snapshot.nodes) > 1:
+            leave_deadline = self._clock.monotonic() + self._leave_seconds
+            await self._job.report(blocker=f"leaders and clients to move off {join_first_few(names)}")
+            await self._context.cluster.hand_over(self._job, going)
+            await self._job.wait(max(0.0, leave_deadline - self._clock.monotonic()))
+        return [
+            await self._enter_stage(passage, Stage.SWITCHING) if passage.node in names else passage
+            for passage in passages
+        ]
+
+    async def _advance(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> tuple[NodeUpgrade, str]:
+        """Moves a node to its next stage if possible. Returns its progress, and what it is waiting for, if anything."""
+        node, now = snapshot.nodes[passage.node], self._clock.monotonic()
+        waiting = self._waiting.setdefault((node.name, passage.stage), Waiting(since=now))
+        installation = await self._read_installation(node)
+        if fault := _find_fault(passage, installation):
+            return await self.fail(passage, fault), ""
+        if passage.stage is Stage.SWITCHING:
+            blocker, is_permanent = await self._request_switch(passage, snapshot, installation, waiting)
+            if is_permanent:
+                return await self.fail(passage, blocker), ""
+        else:
+            blocker = self._find_blocker(passage, snapshot, waiting)
+        if not blocker:
+            return await self._enter_next_stage(passage, snapshot), ""
+        if now - waiting.since > PATIENCE_SECONDS:
+            return await self.fail(passage, f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}"), ""
+        return passage, blocker
+
+    async def _confirm_lease(self) -> None:
+        """Raises LeaseLost unless the control group confirms this runner's lease.
+
+        A stalled runner may not know yet that its job was canceled or taken over.
+        """
+        row = await self._context.live_job(self._job.id)
+        if row is None or row.epoch != self._job.fence.epoch:
+            raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
+
+    def _find_blocker(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: Waiting) -> str:
+        if passage.stage is Stage.HEALING:
+            self._reset_timeout_on_progress(waiting, snapshot.short)
+            return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
+        node = snapshot.nodes[passage.node]
+        waiting.marks = snapshot.commit_indexes() | waiting.marks
+        self._reset_timeout_on_progress(waiting, _count_unapplied_entries(node, waiting.marks))
+        return explain_not_caught_up(snapshot, node, waiting.marks)
+
+    async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
+        node = snapshot.nodes[passage.node]
+        if passage.stage is Stage.SWITCHING:
+            # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
+            self._waiting[node.name, Stage.CATCHING_UP] = Waiting(
+                since=self._clock.monotonic(), marks=snapshot.commit_indexes()
+            )
+            return await self._enter_stage(passage, Stage.CATCHING_UP)
+        if passage.stage is Stage.CATCHING_UP:
+            await withdraw_restart_notices(self._context, self._job, node=node.row.node, by=self._by)
+            return await self._enter_stage(passage, Stage.HEALING)
+        return await self._enter_stage(passage, Stage.DONE)
+
+    def _reset_timeout_on_progress(self, waiting: Waiting, left: int | None) -> None:
+        if left is not None and (waiting.least_left is None or left < waiting.least_left):
+            waiting.least_left, waiting.since = left, self._clock.monotonic()
+
+    async def _enter_stage(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
+        entered = await self._save_progress(passage.with_stage(stage, self._clock.unix_ms(), reason))
+        if passage.is_in_progress:
+            _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
+        if not entered.is_in_progress:
+            _NODES.add(outcome=stage.value)
+        return entered
+
+
+class NodeUpgrader(StagedRestart):
+    """Upgrades nodes, or rolls them back if `back` is set.
 
     `holdup` returns the reason why the nodes that restart together must not be stopped now, or an empty string. It is
     called just before each switch, because another node may have failed since these nodes were chosen.
@@ -116,12 +243,11 @@ class NodeUpgrader:
     def __init__(
         self, context: UpgradeContext, job: RunningJob, upgrade: Upgrade, *, back: bool, heals: bool, holdup: Holdup
     ) -> None:
-        self._context, self._job, self._upgrade, self._clock = context, job, upgrade, context.clock
-        self._back, self._heals, self._holdup = back, heals, holdup
-        self._wave: set[str] = set()
-        self._switcher = context.switcher(upgrade.order.method)
-        self._waiting: dict[tuple[str, Stage], _Waiting] = {}
         self.release = upgrade.source if back else upgrade.order.target
+        reason, leave_seconds = f"switching to {self.release}", upgrade.order.leave_seconds
+        super().__init__(context, job, by=BY, reason=reason, leave_seconds=leave_seconds, heals=heals)
+        self._upgrade, self._back, self._holdup = upgrade, back, holdup
+        self._switcher = context.switcher(upgrade.order.method)
 
     async def read_node_upgrades(self) -> dict[str, NodeUpgrade]:
         """Returns each node's progress in the upgrade, or in the rollback if `back` is set, keyed by node name."""
@@ -153,27 +279,6 @@ class NodeUpgrader:
             )
             await self._save_progress(passage)
 
-    async def complete_node_upgrades(self, passages: Sequence[NodeUpgrade]) -> None:
-        """Moves each node through its stages until it is done, has failed or was removed from the cluster."""
-        self._waiting, self._wave = {}, {progress.node for progress in passages}
-        while passages:
-            snapshot = await self._context.cluster.snapshot()
-            passages = [
-                progress for progress in passages if progress.is_in_progress and progress.node in snapshot.nodes
-            ]
-            if any(progress.stage is Stage.LEAVING for progress in passages):
-                passages = await self._hand_off_leaders_and_clients(passages, snapshot)
-                continue
-            moved = [await self._advance(progress, snapshot) for progress in passages]
-            passages = [passage for passage, _ in moved]
-            if blockers := [blocker for _, blocker in moved if blocker]:
-                await self._job.report(blocker="; ".join(blockers))
-                in_stage_ms = self._clock.unix_ms() - max(progress.stage_unix_ms for progress in passages)
-                await self._job.wait(poll_seconds(snapshot, in_stage_ms / 1000))
-
-    async def fail(self, passage: NodeUpgrade, reason: str) -> NodeUpgrade:
-        return await self._enter_stage(passage, Stage.FAILED, reason)
-
     async def describe_later_crash(self, passage: NodeUpgrade, node: NodeSnapshot) -> str:
         """Describes how an upgraded node has crashed on its new release, or returns an empty string."""
         now_ms = self._clock.unix_ms()
@@ -182,43 +287,8 @@ class NodeUpgrader:
         has_restarted = node.uptime_seconds * 1000 < now_ms - passage.stage_unix_ms
         return _find_fault(passage, await self._read_installation(node)) if has_restarted else ""
 
-    async def _hand_off_leaders_and_clients(
-        self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot
-    ) -> list[NodeUpgrade]:
-        names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
-        going = [snapshot.nodes[name].row.node for name in names]
-        await publish_restart_notices(self._context, self._job, going, self.release)
-        if len(snapshot.nodes) > 1:
-            leave_deadline = self._clock.monotonic() + self._upgrade.order.leave_seconds
-            await self._job.report(blocker=f"leaders and clients to move off {join_first_few(names)}")
-            await self._context.cluster.hand_over(self._job, going)
-            await self._job.wait(max(0.0, leave_deadline - self._clock.monotonic()))
-        return [
-            await self._enter_stage(passage, Stage.SWITCHING) if passage.node in names else passage
-            for passage in passages
-        ]
-
-    async def _advance(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> tuple[NodeUpgrade, str]:
-        """Moves a node to its next stage if possible. Returns its progress, and what it is waiting for, if anything."""
-        node, now = snapshot.nodes[passage.node], self._clock.monotonic()
-        waiting = self._waiting.setdefault((node.name, passage.stage), _Waiting(since=now))
-        installation = await self._read_installation(node)
-        if fault := _find_fault(passage, installation):
-            return await self.fail(passage, fault), ""
-        if passage.stage is Stage.SWITCHING:
-            blocker, is_permanent = await self._request_switch(passage, snapshot, installation, waiting)
-            if is_permanent:
-                return await self.fail(passage, blocker), ""
-        else:
-            blocker = self._find_blocker(passage, snapshot, waiting)
-        if not blocker:
-            return await self._enter_next_stage(passage, snapshot), ""
-        if now - waiting.since > PATIENCE_SECONDS:
-            return await self.fail(passage, f"timed out after {format_duration(PATIENCE_SECONDS)}: {blocker}"), ""
-        return passage, blocker
-
     async def _request_switch(
-        self, passage: NodeUpgrade, snapshot: ClusterSnapshot, installation: Installation | None, waiting: _Waiting
+        self, passage: NodeUpgrade, snapshot: ClusterSnapshot, installation: Installation | None, waiting: Waiting
     ) -> tuple[str, bool]:
         """Requests the node's switch to the release, once that is safe.
 
@@ -244,16 +314,7 @@ class NodeUpgrader:
             waiting.ordered = True
         return f"{node.name} is not running {self.release} yet", False
 
-    async def _confirm_lease(self) -> None:
-        """Raises LeaseLost unless the control group confirms this runner's lease.
-
-        A stalled runner may not know yet that its job was canceled or taken over.
-        """
-        row = await self._context.live_job(self._job.id)
-        if row is None or row.epoch != self._job.fence.epoch:
-            raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
-
-    async def _record_hook_attempt(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
+    async def _record_hook_attempt(self, passage: NodeUpgrade, waiting: Waiting) -> tuple[str, bool]:
         """Records one hook attempt, and returns the same pair as `_request_switch`.
 
         The hook is not started until the next poll. Another node may fail during this write, so the safety check needs
@@ -268,32 +329,6 @@ class NodeUpgrader:
         waiting.counted = True
         return f"the hook has not switched {passage.node} yet", False
 
-    def _find_blocker(self, passage: NodeUpgrade, snapshot: ClusterSnapshot, waiting: _Waiting) -> str:
-        if passage.stage is Stage.HEALING:
-            self._reset_timeout_on_progress(waiting, snapshot.short)
-            return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
-        node = snapshot.nodes[passage.node]
-        waiting.marks = snapshot.commit_indexes() | waiting.marks
-        self._reset_timeout_on_progress(waiting, _count_unapplied_entries(node, waiting.marks))
-        return explain_not_caught_up(snapshot, node, waiting.marks)
-
-    async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
-        node = snapshot.nodes[passage.node]
-        if passage.stage is Stage.SWITCHING:
-            # Under load a follower is always behind the current commit indexes, so the next poll compares with these.
-            self._waiting[node.name, Stage.CATCHING_UP] = _Waiting(
-                since=self._clock.monotonic(), marks=snapshot.commit_indexes()
-            )
-            return await self._enter_stage(passage, Stage.CATCHING_UP)
-        if passage.stage is Stage.CATCHING_UP:
-            await withdraw_restart_notices(self._context, self._job, node=node.row.node)
-            return await self._enter_stage(passage, Stage.HEALING)
-        return await self._enter_stage(passage, Stage.DONE)
-
-    def _reset_timeout_on_progress(self, waiting: _Waiting, left: int | None) -> None:
-        if left is not None and (waiting.least_left is None or left < waiting.least_left):
-            waiting.least_left, waiting.since = left, self._clock.monotonic()
-
     async def _read_installation(self, node: NodeSnapshot) -> Installation | None:
         """Returns the node's installed and active releases, or None if its supervisor is unreachable.
 
@@ -302,14 +337,6 @@ class NodeUpgrader:
         with suppress(DwError):
             return await self._switcher.look(node.row)
         return None
-
-    async def _enter_stage(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
-        entered = await self._save_progress(passage.with_stage(stage, self._clock.unix_ms(), reason))
-        if passage.is_in_progress:
-            _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
-        if not entered.is_in_progress:
-            _NODES.add(outcome=stage.value)
-        return entered
 
     async def _save_progress(self, passage: NodeUpgrade) -> NodeUpgrade:
         passage = replace(passage, job=self._job.id)
@@ -341,19 +368,19 @@ def _count_unapplied_entries(node: NodeSnapshot, marks: Mapping[GroupId, int]) -
 
 
 async def publish_restart_notices(
-    context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], release: str
+    context: UpgradeContext, job: RunningJob, nodes: Collection[NodeId], *, by: str, reason: str
 ) -> None:
     """Publishes the restart notices for the nodes.
 
     A single-node cluster gets no failover notice, because there is no node to fail over to.
     """
     topology, now_ms = await context.meta.read(GetTopology(), deadline=context.deadline()), context.clock.unix_ms()
-    notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=BY, reason=f"switching to {release}", asked_ms=now_ms)
+    notice = Notice(seconds=NOTICE_SECONDS, job=job.id, by=by, reason=reason, asked_ms=now_ms)
     for kind in _KINDS if len(topology.nodes) > 1 else (AbsenceKind.MAINTENANCE,):
         others = {
             node
             for node, absence in list_absences(topology, kind).items()
-            if absence.notice.by != BY and absence.is_active(now_ms)
+            if absence.notice.by != by and absence.is_active(now_ms)
         }
         for node in nodes:
             if node not in others:
@@ -361,13 +388,13 @@ async def publish_restart_notices(
 
 
 async def withdraw_restart_notices(
-    context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False
+    context: UpgradeContext, job: RunningJob, *, node: NodeId | None = None, own: bool = False, by: str = BY
 ) -> None:
     """Withdraws the restart notices of one node, or of all nodes. With `own`, withdraws only this job's notices."""
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     for kind in reversed(_KINDS):
         for absence in list_absences(topology, kind).values():
-            if absence.notice.by == BY and node in {None, absence.node} and (absence.notice.job == job.id or not own):
+            if absence.notice.by == by and node in {None, absence.node} and (absence.notice.job == job.id or not own):
                 try:
                     await job.control(absence.removal_command())
                 except Conflict as error:

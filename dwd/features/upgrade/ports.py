@@ -88,12 +88,23 @@ class Cluster(Protocol):
         """
         ...
 
+    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
+        """Returns which requests would fail without the nodes. Unlike `objections`, it ignores pending repairs."""
+        ...
+
     async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
         """Returns what must end before the nodes can stop beside lost or unchecked devices, or an empty string."""
         ...
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Transfers the nodes' leaderships to other nodes, where possible."""
+        ...
+
+    async def restart(self, node: NodeId, run: int) -> int:
+        """Restarts the node's daemon if this is still its run, and returns the number of its present run.
+
+        With 0, it only returns that number. Raises InvalidArgument if the daemon would not start again.
+        """
         ...
 
     async def served(self, seconds: int) -> tuple[Served, ...]:

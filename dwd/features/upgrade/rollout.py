@@ -17,9 +17,9 @@ from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
     NodeSnapshot,
     explain_not_caught_up,
-    explain_pending_repair,
     explain_quorum_loss,
     explain_unhealthy,
+    explain_unsettled,
 )
 from dwd.features.upgrade.core.values import NodeUpgrade, Stage, Upgrade
 from dwd.features.upgrade.core.waves import next_wave
@@ -179,9 +179,7 @@ class Rollout:
         `gone` names the wave's nodes that are already stopped or switched.
         """
         names = {node.name for node in wave}
-        why = explain_unhealthy(snapshot, apart=gone)
-        if not why and self._redundant and not gone and (pending := explain_pending_repair(snapshot)):
-            why = f"{pending}; see `dwctl heal status`"
+        why = explain_unsettled(snapshot, gone) if self._redundant else explain_unhealthy(snapshot, apart=gone)
         if not why and (missing := await self._explain_missing_fragments(snapshot, wave)):
             why = missing
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.

@@ -29,6 +29,7 @@ from dwd.features.upgrade.preflight import Preflight
 from dwd.features.upgrade.regions.agent import RegionAgent
 from dwd.features.upgrade.regions.job import RegionsKind
 from dwd.features.upgrade.regions.store import RolloutStore
+from dwd.features.upgrade.restart import RestartKind
 from dwd.features.upgrade.roll import RollKind
 from dwd.features.upgrade.rollback import RollbackKind, needs_version_downgrade
 from dwd.features.upgrade.rollback_guard import RollbackGuard
@@ -48,6 +49,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     upgrades, service = _get_upgrade_context(context), upgrade_service(context)
     return (
         RollKind(upgrades, findings=service.findings, series=partial(_get_active_series, context)),
+        RestartKind(upgrades, series=partial(_get_active_series, context)),
         RegionsKind(region_agent(context), RolloutStore(context.meta, context.clock), context.regions.failover),
         RollbackKind(upgrades, RollbackGuard(service.migrations, dr_context(context))),
         FinalizeKind(

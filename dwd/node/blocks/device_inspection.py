@@ -15,7 +15,7 @@ from dwd.node.blocks.devices import KnownDevice
 from dwd.node.data_dir.starts import StartTokens
 from dwd.runtime.disks import find_file_system_id
 from dwd.runtime.files import Files
-from dwd.runtime.mounts import find_mount
+from dwd.runtime.mounts import Mount, find_mount
 
 VOLUME_FOLDER, VOLUME_LINK = "_dwd", ".dwd"
 """The names under which `dwd server` keeps its data. See `dwd.node.setup.minio_volumes`."""
@@ -134,11 +134,20 @@ def _is_mount_point(path: Path) -> bool:
     return os.path.ismount(path)
 
 
+def find_file_system_type(path: Path) -> str:
+    mount = _find_mount(Path(os.path.realpath(path)))
+    return "" if mount is None else mount.file_system
+
+
+def _find_mount(real_path: Path) -> Mount | None:
+    try:
+        return find_mount(real_path, os.fsdecode(_MOUNTINFO.read_bytes()))
+    except OSError:
+        return None
+
+
 def _find_inner_path(path: Path) -> str:
     real_path = Path(os.path.realpath(path))
-    try:
-        mount = find_mount(real_path, os.fsdecode(_MOUNTINFO.read_bytes()))
-    except OSError:
-        return ""
+    mount = _find_mount(real_path)
     inner_path = "" if mount is None else str(mount.root / real_path.relative_to(mount.point))
     return inner_path.replace(f"/{VOLUME_FOLDER}/", f"/{VOLUME_LINK}/")  # an unmounted disk lacks the link

@@ -94,10 +94,12 @@ class DeviceMembership:
     async def work(self) -> Progress:
         """Checks every device directory. If any checks fail, raises the first error after all have run."""
         allowed, errors = list[DeviceDir](), list[DwError]()
-        for slot in self._opener.slots:
+        for slot in list(self._opener.slots):
             try:
                 if slot.device is not None and slot.device.serves:
                     await self._readmit_device(slot, slot.device)
+                elif self._is_gone_for_good(slot):
+                    self._opener.remove_directory(slot)
                 elif slot.is_empty and await self._may_format(slot):
                     allowed.append(slot)
                 await self._queue_displaced_as_lost(slot)
@@ -153,6 +155,13 @@ class DeviceMembership:
             return True
         self._retired_away[slot] = (topology, now)
         return False
+
+    def _is_gone_for_good(self, slot: DeviceDir) -> bool:
+        """Returns whether dwctl added the directory, its device is retired, and its disk has been removed."""
+        row = None if slot.id is None else self._meta.view.topology().device(slot.id)
+        is_retired = row is not None and row.state is DeviceState.RETIRED
+        is_removed = slot.device is None and slot.content in {Content.MISSING, Content.MOUNT_POINT}
+        return is_retired and is_removed and slot.path in self._opener.added
 
     def _is_excluded(self, slot: DeviceDir) -> bool:
         return self._opener.known.entries[slot.path].excluded

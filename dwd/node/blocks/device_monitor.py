@@ -91,6 +91,8 @@ class DeviceMonitor:
             except (DwError, OSError) as error:
                 _log.warning("device is still out of service", path=str(slot.path), error=str(error))
         failure = await self._try_open(slot) if slot.device is None else None
+        if slot.device is not None and slot.device.serves:
+            await self.opener.share_added_list(slot)
         self._failures[slot] = self._failures[slot] + 1 if failure and slot.content is Content.DEVICE else 0
         return failure
 

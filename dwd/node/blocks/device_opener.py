@@ -28,10 +28,12 @@ from dwd.blocks.devices.marker import Marker, format_device
 from dwd.node.blocks.device_inspection import Inspection, inspect_directory
 from dwd.node.blocks.devices import Content, DeviceDir, KnownDevice, OwnDevice
 from dwd.node.blocks.known_devices import KnownDevices
+from dwd.node.config.added_devices import encode_added_devices, read_added_devices
 from dwd.node.data_dir.starts import StartTokens
-from dwd.runtime.config.paths import Paths
+from dwd.runtime.config.paths import ADDED_DEVICES, Paths
 from dwd.runtime.config.sections import Device as DeviceSettings
 from dwd.runtime.files import Files
+from dwd.runtime.private_files import write_private
 
 SURVEY_SECONDS = 2.0
 """How long startup waits to read the marker files of all directories before it opens any device."""
@@ -70,26 +72,56 @@ class DeviceSetup:
 class DeviceOpener:
     """Opens and formats this node's device directories. Run at most one call at a time for each directory."""
 
-    def __init__(self, setup: DeviceSetup, configured: Sequence[DeviceSettings]) -> None:
-        self._setup = setup
+    def __init__(self, setup: DeviceSetup, configured: Sequence[DeviceSettings], paths: list[Path]) -> None:
+        """Creates the opener. It keeps `paths` equal to the list of its directories."""
+        self._setup, self._paths = setup, paths
         self.known = KnownDevices(setup.paths.known_devices)
-        self._pools = {settings.path: setup.make_pool() for settings in configured}
-        self._rotating = {settings.path: settings.rotating for settings in configured}
+        self._pools: dict[Path, Executor] = {}
+        self._rotating: dict[Path, bool | None] = {}
         self.file_system_ids: dict[DeviceId, int] = {}
         self.slots: list[DeviceDir] = []
         for settings in configured:
-            known = self.known.entries.get(settings.path)
-            expected = known.device if known and all(slot.id != known.device for slot in self.slots) else None
-            self.slots.append(
-                DeviceDir(
-                    path=settings.path,
-                    share=settings.weight,
-                    zone=settings.zone,
-                    rack=settings.rack,
-                    id=expected,
-                    reason=OPENING,
-                )
-            )
+            self._append_slot(settings)
+        self.added = tuple(read_added_devices(setup.paths, paths))
+        """The directories that operators have added with dwctl."""
+        if self.added and not setup.files.exists(setup.paths.added_devices):  # only the devices had the list
+            self._record_added(self.added)
+
+    def add_directory(self, path: Path) -> DeviceDir:
+        """Adds a directory for good, without opening it. Raises StorageFailed or NoSpace."""
+        self.known.entries.pop(path, None)
+        self._setup.starts.drop_tokens(path)
+        self._record_added((*self.added, path))
+        return self._append_slot(DeviceSettings(path=path))
+
+    def remove_directory(self, slot: DeviceDir) -> None:
+        """Takes back `add_directory`, for a directory without an open device. Raises StorageFailed or NoSpace."""
+        self._record_added(tuple(path for path in self.added if path != slot.path))
+        self.slots.remove(slot)
+        self._paths.remove(slot.path)
+
+    async def share_added_list(self, slot: DeviceDir) -> None:
+        """Writes the list of added directories to a device that lacks it. After a failure, the next call retries."""
+        if slot.added_list != (added := self.added):
+            write = partial(self._setup.files.write_durably, slot.path / ADDED_DEVICES, encode_added_devices(added))
+            with suppress(DwError):
+                await self._run_in_pool(slot, write)
+                slot.added_list = added
+
+    def _record_added(self, added: tuple[Path, ...]) -> None:
+        write_private(self._setup.paths.added_devices, encode_added_devices(added))
+        self.added = added
+
+    def _append_slot(self, settings: DeviceSettings) -> DeviceDir:
+        path, known = settings.path, self.known.entries.get(settings.path)
+        expected = known.device if known and all(slot.id != known.device for slot in self.slots) else None
+        slot = DeviceDir(
+            path=path, share=settings.weight, zone=settings.zone, rack=settings.rack, id=expected, reason=OPENING
+        )
+        self._pools[path], self._rotating[path] = self._pools.get(path) or self._setup.make_pool(), settings.rotating
+        self.slots.append(slot)
+        self._paths[:] = (slot.path for slot in self.slots)
+        return slot
 
     async def scan_markers(self) -> None:
         """Reads all device markers at startup. If a device has two copies, the most recently used copy is chosen."""
@@ -227,10 +259,9 @@ class DeviceOpener:
         else:
             slot.content = Content.EMPTY if slot.is_starting or previous is Content.EMPTY else Content.EMPTIED
         if not slot.may_format or slot.content is not previous:
-            restart = " and restart the node" if slot.content is Content.MOUNT_POINT else ""
             raise StorageFailed(
                 "node.device_missing",
-                f"{slot.path} is empty: mount the missing disk; if that is dead, retire its device{restart}",
+                f"{slot.path} is empty: mount the missing disk; if that is dead, run `dwctl device replace`",
                 hint="see `dwctl help replace-a-disk`",
             )
 

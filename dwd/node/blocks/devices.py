@@ -86,6 +86,8 @@ class DeviceDir:
     """
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""
+    added_list: tuple[Path, ...] = ()
+    """The list of added directories that was last written to the device. See `dwd.node.config.added_devices`."""
     is_starting: bool = True
     """True until the first attempt at opening has ended. Only that attempt formats a newly configured directory."""
 

@@ -18,7 +18,8 @@ from dwd.runtime.importing import speed_up_imports
 
 def restore_metadata(
     devices: Annotated[
-        list[Path] | None, typer.Argument(help="If the --config file is lost too: the device directories that have it.")
+        list[Path] | None,
+        typer.Argument(help="The device directories, if --config is lost or lists none that is left."),
     ] = None,
     *,
     config: ConfigOption = None,
@@ -58,9 +59,11 @@ def _restore_copy(
         from dwd.base.ids import hex_id
         from dwd.base.units import format_instant
         from dwd.net.pki.identity import SEALING_FILE
+        from dwd.node.config.added_devices import find_added_devices
         from dwd.node.config.load import load
         from dwd.node.metadata_copy import restore
         from dwd.runtime.clock import SystemClock, SystemRng
+        from dwd.runtime.config.sections import Device
         from dwd.runtime.observability import logs
         from dwd.runtime.os_files import OsFiles
 
@@ -71,6 +74,9 @@ def _restore_copy(
             raise InvalidArgument("metadata_copy.options", message, hint=hint)
         restore.restore_settings(config, devices, key, OsFiles())
     settings = load(config, os.environ)
+    listed = {device.path for device in settings.devices}
+    if added := [Device(path=path) for path in find_added_devices(devices) if path not in listed]:
+        settings = settings.model_copy(update={"device": (*settings.devices, *added)})
     result = restore.restore_metadata(
         settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force, require_mirror=require_mirror
     )

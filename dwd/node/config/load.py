@@ -1,6 +1,6 @@
 """Loads the settings from the file and then the environment, and reports all their errors together.
 
-`DWD_<SECTION>_<KEY>` overrides a key: DWD_RAFT_TICK_MS=50. Devices are a list and come from the file only.
+`DWD_<SECTION>_<KEY>` overrides a key: DWD_RAFT_TICK_MS=50. Devices come from the file and from dwctl.
 Unknown keys and variables are errors, so that a typo is never ignored. The error suggests the closest name.
 Values of fields marked secret are never echoed, nor are values of unknown keys.
 """
@@ -11,6 +11,7 @@ import difflib
 import errno
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -23,11 +24,13 @@ from dwd.base.key_modes import ALLOW_READABLE_KEYS
 from dwd.base.toml_text import parse_toml
 from dwd.base.user_files import read_text
 from dwd.node.config.accepted import find_violated_rule
+from dwd.node.config.added_devices import read_added_devices
 from dwd.node.config.client_limits import choose_worker_bytes
 from dwd.node.config.faults import Fault, build_config_error
 from dwd.node.config.former_names import FormerName, rename_deprecated_keys, rename_deprecated_variables
 from dwd.node.config.quickstart_variables import QUICKSTART_VARIABLES
 from dwd.node.config.settings import Settings, find_setting_conflicts
+from dwd.runtime.config.paths import Paths
 from dwd.runtime.resources import can_fit_device_processes
 
 ENV_PREFIX = "DWD_"
@@ -72,6 +75,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     origins: dict[str, str] = {}
     faults += _apply_environment(tree, variables, origins)
     faults += _drop_unknown_keys(tree, Settings, ())
+    _append_added_devices(tree)
     _default_process_counts_to_auto(tree)
     settings, refused = _validate(tree, origins)
     faults += refused
@@ -156,6 +160,16 @@ def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, st
             holder[key] = value
             origins[f"{section}.{key}"] = variable
     return faults
+
+
+def _append_added_devices(tree: Tree) -> None:
+    """Lists the directories of `dwctl device add` after the devices of the file."""
+    with suppress(ValidationError):  # it is reported with all other faults
+        listed = Settings.model_validate({key: tree[key] for key in ("node", "device", "arbiter") if key in tree})
+        configured = [device.path for device in listed.devices]
+        added = read_added_devices(Paths(identity=listed.node.identity_dir, data=listed.node.data_dir), configured)
+        if configured and (rows := [{"path": str(path)} for path in added if path not in configured]):
+            tree["device"] = [*(tree.get("device") or [{"path": str(configured[0])}]), *rows]
 
 
 def _default_process_counts_to_auto(tree: Tree) -> None:

@@ -30,8 +30,7 @@ def discard_copies_if_fenced(context: NodeContext) -> None:
 
 def set_copies_aside(context: NodeContext) -> None:
     """Renames this node's metadata copies, with blocking I/O. The copy worker must not be running."""
-    devices = (device.path for device in context.settings.devices)
-    _, faults = ask_devices(devices, partial(_set_copy_aside, context), CALL_SECONDS)
+    _, faults = ask_devices(context.device_paths, partial(_set_copy_aside, context), CALL_SECONDS)
     for fault in faults:
         _log.warning("cannot set the metadata copy aside", error=fault)
 

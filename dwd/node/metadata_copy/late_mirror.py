@@ -157,6 +157,6 @@ def _reset_devices(context: NodeContext) -> None:
             context.files.sync_directory(device)
 
     set_copies_aside(context)
-    _, faults = ask_devices((device.path for device in context.settings.devices), remove_fence, CALL_SECONDS)
+    _, faults = ask_devices(context.device_paths, remove_fence, CALL_SECONDS)
     for fault in faults:
         _log.warning("cannot reset the device's layout fence", error=fault)

@@ -61,6 +61,7 @@ def read_node_files(files: Files, paths: Paths, places: Places) -> NodeFiles:
     """
     optional = (
         paths.known_devices,
+        paths.added_devices,
         paths.peers,
         paths.addresses,
         paths.identity_recovery_file,

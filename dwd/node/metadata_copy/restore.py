@@ -24,6 +24,7 @@ from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_even
 from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind, hex_id
 from dwd.base.system_entries import SYSTEM_ENTRIES
+from dwd.base.toml_text import parse_toml
 from dwd.base.units import format_duration, format_instant
 from dwd.base.user_files import read_secret
 from dwd.blocks.devices.marker import lock_directory, read_marker
@@ -34,6 +35,7 @@ from dwd.meta.core.divergence import MIRRORED
 from dwd.meta.store.databases import list_stored_groups
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki import identity as identities
+from dwd.node.config.added_devices import find_added_devices
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import check_owner, paths_of
@@ -141,6 +143,7 @@ def restore_metadata(
 
 def read_copied_files(devices: Sequence[Path], key_file: Path | None, files: Files) -> NodeFiles:
     """Returns the node's files from the newest copy on these devices. Raises NotFound, InvalidArgument or Corrupt."""
+    devices = list(dict.fromkeys((*devices, *find_added_devices(devices))))
     results, faults = ask_devices(devices, partial(read_manifest, files), CALL_SECONDS)
     manifests = {device: manifest for device, manifest in results.items() if manifest is not None}
     key = _obtain_key(devices, manifests, key_file, files)
@@ -151,7 +154,7 @@ def read_copied_files(devices: Sequence[Path], key_file: Path | None, files: Fil
 def restore_settings(config: Path, devices: Sequence[Path], key_file: Path | None, files: Files) -> None:
     """Recreates a lost settings file from the copy on the devices.
 
-    Raises Conflict if the file exists with other content, StorageFailed, and the errors of `read_copied_files`.
+    Raises Conflict if the file exists with other settings, StorageFailed, and the errors of `read_copied_files`.
     """
     content = read_copied_files(devices, key_file, files).identity.get(LAST_SETTINGS)
     if content is None:
@@ -161,9 +164,16 @@ def restore_settings(config: Path, devices: Sequence[Path], key_file: Path | Non
         files.make_directory(config.parent)
         owner = next(filter(files.exists, devices)).stat()
         write_private(config, content, owner=(owner.st_uid, owner.st_gid) if os.geteuid() == 0 else None)
-    elif files.read(config) != content:
+    elif not _has_same_settings(files.read(config), content):
         hint = "to use that file, leave out the devices; to restore the former one, move it aside"
         raise Conflict("metadata_copy.not_lost", f"{config} exists", hint=hint)
+
+
+def _has_same_settings(present: bytes, copied: bytes) -> bool:
+    try:
+        return parse_toml(present.decode()) == parse_toml(copied.decode())
+    except ValueError:
+        return False
 
 
 def needs_other_node(manifest: Manifest) -> bool:

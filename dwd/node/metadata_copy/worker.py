@@ -301,7 +301,7 @@ class MetadataCopy:
             [Holder(device=t.device, disks=t.disks, held=t.held, is_given_up=t.device in given_up) for t in targets],
             absent={row.device for row in rows} - given_up - {target.device for target in targets},
             key_disks=self._key_disks,
-            are_all_open=len(targets) == len(self._context.settings.devices),
+            are_all_open=len(targets) == len(self._context.device_paths),
             is_only_node=len(cut.nodes) == 1,
         )
         for target in targets:
@@ -324,7 +324,7 @@ class MetadataCopy:
         if any(target.is_loading for target in self._targets):  # it may have a copy already
             return keepers
         spare = [target for target in candidates if not target.is_active]
-        is_opening = sum(target.scope is not None for target in self._targets) < len(self._context.settings.devices)
+        is_opening = sum(target.scope is not None for target in self._targets) < len(self._context.device_paths)
         if is_opening and cut.monotonic - self._context.started < LATE_DEVICES_SECONDS:
             wanted = 1
         while spare and len(healthy) < wanted:

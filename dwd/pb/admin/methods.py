@@ -94,6 +94,10 @@ class AdminMethods(ABC):
         'Adds an anchor. The anchor must first accept the newest root.\n\nkind: One of region, remote or timestamp.\n\nplace: The location of the anchor: a region name, REMOTE/BUCKET[/PREFIX], or the URL of a timestamp authority.\n\nauthority: For a timestamp anchor: the root certificates, in PEM format.'
         return self._call('audit', 'Audit', 'AddAnchor', {'name': name, 'kind': kind, 'place': place, 'authority': authority}, changing=True)
 
+    def add_device(self, *, path: str | None = None, replaces: str | None = None, dry_run: bool | None = None) -> devices_pb2.AddDeviceReply:
+        'Adds a directory to the devices of the responding node. Only nodes call this method, for the jobs `device.add` and `device.replace`.\n\npath: The directory. If it is empty, the directory of the device `replaces` is meant.\n\ndry_run: Only checks the directory.'
+        return self._call('devices', 'Devices', 'AddDevice', {'path': path, 'replaces': replaces, 'dry_run': dry_run}, changing=True)
+
     def add_grant(self, *, bucket: str | None = None, person: str | None = None, role: str | None = None, purpose: str | None = None, prefix: str | None = None, seconds: int | None = None, reason: str | None = None) -> compliance_pb2.AccessGrant:
         'Grants a person access to a bucket. Errors: InvalidArgument, NotFound, Busy.\n\nperson: The person who gets access. For emergency access, empty means the caller.\n\nrole: One of "reader" (the default), "writer", "editor" or "custodian".\n\npurpose: One of "treatment", "payment", "operations", "research", "public-health", "legal" or "patient".\n\nprefix: The key prefix that the grant covers. Empty means all keys.\n\nseconds: The duration, in seconds. 0 means until revoked, which is not allowed for emergency access.'
         return self._call('compliance', 'Compliance', 'AddGrant', {'bucket': bucket, 'person': person, 'role': role, 'purpose': purpose, 'prefix': prefix, 'seconds': seconds, 'reason': reason}, changing=True)
@@ -1209,6 +1213,10 @@ class AdminMethods(ABC):
     def restart_audit(self, *, reason: str | None = None) -> audit_pb2.AuditStatus:
         'Starts a new audit log after all replicas were lost. The call is refused while any node may still have a replica.\n\nreason: The reason for the restart. It is recorded in the new audit log, in the note about the gap.'
         return self._call('audit', 'Audit', 'RestartAudit', {'reason': reason}, changing=True)
+
+    def restart_daemon(self, *, run: int | None = None) -> admin_pb2.RestartDaemonReply:
+        "Restarts the responding node's daemon. Only nodes call this method, for the job `node.restart`.\n\nrun: The run of the daemon that is to end; any other run ignores the request. 0 only checks that it would start again."
+        return self._call('admin', 'Admin', 'RestartDaemon', {'run': run}, changing=True)
 
     def restore_object_version(self, *, bucket: str | None = None, key: str | None = None, version: str | None = None, seen_etag: str | None = None) -> browsing_pb2.ObjectVersion:
         'Copies a version and stores the copy as the latest version. Errors: NotFound, InvalidArgument, Conflict (the object has changed).\n\nseen_etag: If set, the call fails unless the object currently has this ETag. Empty requires that the object is deleted.'

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from dwd.base.frozen import frozen
@@ -15,7 +15,7 @@ class Installation:
 
     name: str
     data: Path
-    devices: tuple[Path, ...]
+    devices: Sequence[Path]
     listeners: tuple[Listener, ...]
     loopback: bool
     descriptors_needed: int

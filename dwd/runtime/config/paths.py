@@ -15,6 +15,7 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                                    group has not confirmed (dwd.net.discovery)
                removed.json        records that the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
+               added-devices.json  the directories of `dwctl device add` (dwd.node.config.added_devices)
                last-settings.toml  the settings of the last start, for the metadata copy (dwd.node.metadata_copy)
                cluster-settings.json
                                    the cluster's values of node settings, for the next start (dwd.node.config.running)
@@ -54,6 +55,7 @@ from pathlib import Path
 from dwd.base.frozen import frozen
 
 LAST_SETTINGS = "last-settings.toml"
+ADDED_DEVICES = "added-devices.json"
 
 
 @frozen
@@ -82,6 +84,10 @@ class Paths:
     @property
     def known_devices(self) -> Path:
         return self.identity / "devices.json"
+
+    @property
+    def added_devices(self) -> Path:
+        return self.identity / ADDED_DEVICES
 
     @property
     def last_settings(self) -> Path:

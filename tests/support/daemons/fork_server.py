@@ -101,6 +101,7 @@ def show_command(command: list[str]) -> None:
 def run(command: list[str]) -> None:
     """Only a daemon goes through the end of the interpreter, which takes longer than most other commands."""
     _, _, module, *sys.argv[1:] = command
+    sys.orig_argv = command  # a daemon that restarts runs this again
     if module == "dwctl.main":
         sys.modules["dwctl.dev.processes"].subprocess = sys.modules["tests.support.daemons.forked"]
         sys.modules["dwctl.dev.layout"]._places = itertools.count(os.getpid() * 97)  # as if it had just been imported

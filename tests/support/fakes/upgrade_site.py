@@ -13,7 +13,7 @@ from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from dwd.base.errors import DwError, NotFound, Unavailable
+from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
 from dwd.base.installation import Fitness, Installation
 from dwd.base.policy import Goal
@@ -26,6 +26,7 @@ from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, N
 from dwd.features.upgrade.core.values import FINALIZE, ROLL, Method, NodeUpgrade, PreflightResult, Upgrade, UpgradeSpec
 from dwd.features.upgrade.ports import Confirm, confirm_always
 from dwd.features.upgrade.post_upgrade import PostUpgradeWorker
+from dwd.features.upgrade.restart import RestartKind
 from dwd.features.upgrade.roll import RollKind
 from dwd.features.upgrade.rollback import RollbackKind
 from dwd.features.upgrade.service import UpgradeService
@@ -64,6 +65,7 @@ class Machine:
     faults: tuple[str, ...] = ()
     """What a release says when it is examined."""
     worker_crashed_at: float | None = None
+    needs_restart: bool = False
 
 
 @dataclass(kw_only=True)
@@ -229,6 +231,24 @@ class Site:
             return ("control would have no quorum",)
         return ("repair is pending",) if not forced and any(map(self._is_away, others)) else ()
 
+    async def list_interruptions(self, going: Collection[NodeId]) -> tuple[str, ...]:
+        return await self.objections(going, forced=True)
+
+    async def restart(self, node: NodeId, run: int) -> int:
+        machine = self.machines[name := f"n{node}"]
+        if not machine.runs:
+            raise Unavailable("rpc.unavailable", "it does not answer")
+        if machine.faults:
+            raise InvalidArgument("config.invalid", machine.faults[0])
+        if run == (present := round(machine.started * 1000)):
+            if away := [other for other in self.machines if other != name and self._is_away(other)]:
+                self.breaches.append(f"{name} was stopped while {away} were away")
+            self.switches.append((name, machine.active))
+            machine.needs_restart = False
+            self._later(0.1, self._restart, name)
+            self.on_switch(name)
+        return present
+
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         if int(self.leader[1:]) in going:
             self.leader = next(name for name in self.machines if int(name[1:]) not in going)
@@ -270,6 +290,7 @@ class Site:
             child_failure_age_seconds=self.clock.monotonic() - (crashed_at or 0),
             release=machine.runs,
             uptime_seconds=uptime,
+            needs_restart=machine.needs_restart,
             memory_bytes=200 * MIB + leaked,
             leads=frozenset({CONTROL_GROUP} if name == self.leader else set[GroupId]()),
             applied={CONTROL_GROUP: 5 if behind else 10},
@@ -356,6 +377,7 @@ class Site:
         kinds = (
             RollKind(parts, findings=findings, series=lambda: self.series),
             RollbackKind(parts, self),
+            RestartKind(parts, series=lambda: self.series),
             _Finalize(self),
         )
         jobs = JobStore(meta=parts.meta, kinds=kinds, clock=self.clock)

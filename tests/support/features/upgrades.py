@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.features.upgrade import node_upgrader, rollout
+from dwd.features.upgrade import node_upgrader, restart, rollout
 from dwd.features.upgrade.core.values import Phase
 from dwd.meta.core.control.job_rows import JobRow, JobState
 from tests.support.fakes.upgrade_site import Site
@@ -20,7 +20,7 @@ from tests.support.fakes.virtual_time import run_mortally
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Virtual minutes cost real time too."""
-    for module in (rollout, node_upgrader):
+    for module in (rollout, node_upgrader, restart):
         monkeypatch.setattr(module, "PATIENCE_SECONDS", 30.0)
 
 

@@ -101,7 +101,7 @@ class Site:
             open=host.open,
             remove=host.fragments.remove,
         )
-        opener = DeviceOpener(setup, [DeviceSettings(path=path) for path in directories])
+        opener = DeviceOpener(setup, [DeviceSettings(path=path) for path in directories], [])
         self.stack.push_async_callback(host.close)
         tasks = await self.stack.enter_async_context(Tasks("devices", lambda _, error: self.failures.append(error)))
         self.monitor, self.devices = DeviceMonitor(opener=opener, tasks=tasks), DeviceSet(opener.slots)

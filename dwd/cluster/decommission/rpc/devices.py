@@ -1,11 +1,11 @@
-"""Lists and scrubs the devices of all nodes over gRPC."""
+"""Lists, adds and scrubs the devices of all nodes over gRPC."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
-from dwd.cluster.decommission.device_facts import ScrubProgress
+from dwd.cluster.decommission.device_facts import NewDevice, ScrubProgress
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import devices_pb2 as pb
@@ -13,6 +13,7 @@ from dwd.pb.admin.v1 import devices_pb2_grpc
 
 LIST_SECONDS = 10.0
 ORDER_SECONDS = 10.0
+ADD_SECONDS = 20.0
 SERVING = frozenset({"active", "draining", "read_only"})
 
 
@@ -28,6 +29,16 @@ class GrpcDeviceFleet:
         stub = devices_pb2_grpc.DevicesStub(self._channels.to(self._node))
         reply = await call(stub.ListDevices, pb.ListDevicesRequest(), seconds=LIST_SECONDS, mutation=False)
         return {DeviceId(parse_hex_id(device.id)): _decode_progress(device, order) for device in reply.devices}
+
+    async def add_device(
+        self, node: NodeId, path: str, *, replaces: DeviceId | None = None, dry_run: bool = False
+    ) -> NewDevice:
+        """Asks the node to check or add a directory."""
+        stub = devices_pb2_grpc.DevicesStub(self._channels.to(node))
+        request = pb.AddDeviceRequest(path=path, replaces=hex_id(replaces) if replaces else "", dry_run=dry_run)
+        reply = await call(stub.AddDevice, request, seconds=ADD_SECONDS, mutation=False)
+        device = DeviceId(parse_hex_id(reply.device)) if reply.device else None
+        return NewDevice(path=reply.path, device=device, neighbors=tuple(reply.neighbors))
 
     async def order_scrub(
         self, node: NodeId, order: str, devices: Collection[DeviceId], *, full_speed: bool, cancel: bool = False

@@ -28,6 +28,8 @@ class NodeSnapshot:
     """The applied log index of each healthy Raft replica on the node, by Raft group."""
     faults: tuple[str, ...] = ()
     """A description of each storage device that should be in service but is not working."""
+    needs_restart: bool = False
+    """Whether a setting has changed that the node applies only when it starts."""
 
     @property
     def name(self) -> str:
@@ -132,3 +134,9 @@ def explain_unhealthy(snapshot: ClusterSnapshot, *, apart: Collection[str] = ())
         return f"no response from {join_first_few(silent)}"
     faults = (explain_not_caught_up(snapshot, node, {}) for name, node in snapshot.nodes.items() if name not in apart)
     return next(filter(None, faults), "")
+
+
+def explain_unsettled(snapshot: ClusterSnapshot, gone: Collection[str] = ()) -> str:
+    """Returns why the cluster has not recovered from the last restart, apart from the nodes in `gone`."""
+    pending = "" if gone else explain_pending_repair(snapshot)
+    return explain_unhealthy(snapshot, apart=gone) or (pending and f"{pending}; see `dwctl heal status`")

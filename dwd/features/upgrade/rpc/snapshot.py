@@ -12,6 +12,7 @@ from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id, parse_hex_id
 from dwd.cluster.decommission.rpc.node_reports import decode_members
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, NodeSnapshot
+from dwd.features.upgrade.ports import SWITCH_VALID_SECONDS
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeRow
@@ -39,6 +40,13 @@ async def take_snapshot(channels: Channels, topology: Topology, groups: Sequence
 
     await for_each_concurrent(topology.nodes, fetch_status, at_once=ASKED_AT_ONCE)
     return build_snapshot(topology, groups, replies)
+
+
+async def restart_daemon(channels: Channels, node: NodeId, run: int) -> int:
+    """Implements `Cluster.restart`. Only this call is unknown to the previous release."""
+    stub, request = admin_pb2_grpc.AdminStub(channels.to(node)), pb.RestartDaemonRequest(run=run)
+    reply: pb.RestartDaemonReply = await call(stub.RestartDaemon, request, seconds=SWITCH_VALID_SECONDS, mutation=False)
+    return reply.run
 
 
 def build_snapshot(
@@ -95,6 +103,7 @@ def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices
         memory_bytes=max(reply.node.memory_bytes, reply.node.largest_child_bytes),
         child_failure=reply.node.child_failure,
         child_failure_age_seconds=reply.node.child_failure_age_seconds,
+        needs_restart=bool(reply.node.pending_restart),
         leads=frozenset(GroupId(group.group) for group in reply.groups if _is_from_leader(group)),
         applied={GroupId(group.group): group.applied_index for group in healthy},
         faults=tuple(

@@ -55,6 +55,11 @@ class AdminStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.JoinRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.JoinReply.FromString,
                 _registered_method=True)
+        self.RestartDaemon = channel.unary_unary(
+                '/dwd.admin.v1.Admin/RestartDaemon',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonReply.FromString,
+                _registered_method=True)
         self.ListWorkers = channel.unary_unary(
                 '/dwd.admin.v1.Admin/ListWorkers',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.ListWorkersRequest.SerializeToString,
@@ -192,6 +197,13 @@ class AdminServicer:
 
     def Join(self, request, context):
         """Adds a node to the cluster. This is the only method that the certificate in a join token can call.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RestartDaemon(self, request, context):
+        """Restarts the responding node's daemon. Only nodes call this method, for the job `node.restart`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -356,6 +368,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.Join,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.JoinRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.JoinReply.SerializeToString,
+            ),
+            'RestartDaemon': grpc.unary_unary_rpc_method_handler(
+                    servicer.RestartDaemon,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonReply.SerializeToString,
             ),
             'ListWorkers': grpc.unary_unary_rpc_method_handler(
                     servicer.ListWorkers,
@@ -577,6 +594,33 @@ class Admin:
             '/dwd.admin.v1.Admin/Join',
             dwd_dot_admin_dot_v1_dot_admin__pb2.JoinRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.JoinReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RestartDaemon(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/RestartDaemon',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.RestartDaemonReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -41,6 +41,8 @@ class AdminStub:
     CreateJoinToken: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateJoinTokenRequest, _admin_pb2.CreateJoinTokenReply]
     Join: _grpc.UnaryUnaryMultiCallable[_admin_pb2.JoinRequest, _admin_pb2.JoinReply]
     """Adds a node to the cluster. This is the only method that the certificate in a join token can call."""
+    RestartDaemon: _grpc.UnaryUnaryMultiCallable[_admin_pb2.RestartDaemonRequest, _admin_pb2.RestartDaemonReply]
+    """Restarts the responding node's daemon. Only nodes call this method, for the job `node.restart`."""
     ListWorkers: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListWorkersRequest, _admin_pb2.ListWorkersReply]
     SetWorker: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SetWorkerRequest, _admin_pb2.SetWorkerReply]
     ListSettings: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListSettingsRequest, _admin_pb2.ListSettingsReply]
@@ -81,6 +83,8 @@ class AdminAsyncStub(AdminStub):
     CreateJoinToken: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateJoinTokenRequest, _admin_pb2.CreateJoinTokenReply]  # type: ignore[assignment]
     Join: _aio.UnaryUnaryMultiCallable[_admin_pb2.JoinRequest, _admin_pb2.JoinReply]  # type: ignore[assignment]
     """Adds a node to the cluster. This is the only method that the certificate in a join token can call."""
+    RestartDaemon: _aio.UnaryUnaryMultiCallable[_admin_pb2.RestartDaemonRequest, _admin_pb2.RestartDaemonReply]  # type: ignore[assignment]
+    """Restarts the responding node's daemon. Only nodes call this method, for the job `node.restart`."""
     ListWorkers: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListWorkersRequest, _admin_pb2.ListWorkersReply]  # type: ignore[assignment]
     SetWorker: _aio.UnaryUnaryMultiCallable[_admin_pb2.SetWorkerRequest, _admin_pb2.SetWorkerReply]  # type: ignore[assignment]
     ListSettings: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListSettingsRequest, _admin_pb2.ListSettingsReply]  # type: ignore[assignment]
@@ -142,6 +146,14 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.JoinReply, _abc.Awaitable[_admin_pb2.JoinReply]]:
         """Adds a node to the cluster. This is the only method that the certificate in a join token can call."""
+
+    @_abc_1.abstractmethod
+    def RestartDaemon(
+        self,
+        request: _admin_pb2.RestartDaemonRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.RestartDaemonReply, _abc.Awaitable[_admin_pb2.RestartDaemonReply]]:
+        """Restarts the responding node's daemon. Only nodes call this method, for the job `node.restart`."""
 
     @_abc_1.abstractmethod
     def ListWorkers(

@@ -49,6 +49,11 @@ class DevicesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_devices__pb2.OrderScrubRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_devices__pb2.ListDevicesReply.FromString,
                 _registered_method=True)
+        self.AddDevice = channel.unary_unary(
+                '/dwd.admin.v1.Devices/AddDevice',
+                request_serializer=dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceReply.FromString,
+                _registered_method=True)
 
 
 class DevicesServicer:
@@ -76,6 +81,14 @@ class DevicesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AddDevice(self, request, context):
+        """Adds a directory to the devices of the responding node. Only nodes call this method, for the jobs `device.add` and
+        `device.replace`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DevicesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -93,6 +106,11 @@ def add_DevicesServicer_to_server(servicer, server):
                     servicer.OrderScrub,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_devices__pb2.OrderScrubRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_devices__pb2.ListDevicesReply.SerializeToString,
+            ),
+            'AddDevice': grpc.unary_unary_rpc_method_handler(
+                    servicer.AddDevice,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -176,6 +194,33 @@ class Devices:
             '/dwd.admin.v1.Devices/OrderScrub',
             dwd_dot_admin_dot_v1_dot_devices__pb2.OrderScrubRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_devices__pb2.ListDevicesReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AddDevice(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Devices/AddDevice',
+            dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_devices__pb2.AddDeviceReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,10 @@ class DevicesStub:
     """Starts or cancels a scrub of devices on the responding node, and returns all its devices. Each `order` starts only
     one scrub. Only nodes call this method.
     """
+    AddDevice: _grpc.UnaryUnaryMultiCallable[_devices_pb2.AddDeviceRequest, _devices_pb2.AddDeviceReply]
+    """Adds a directory to the devices of the responding node. Only nodes call this method, for the jobs `device.add` and
+    `device.replace`.
+    """
 
 @_typing.type_check_only
 class DevicesAsyncStub(DevicesStub):
@@ -50,6 +54,10 @@ class DevicesAsyncStub(DevicesStub):
     OrderScrub: _aio.UnaryUnaryMultiCallable[_devices_pb2.OrderScrubRequest, _devices_pb2.ListDevicesReply]  # type: ignore[assignment]
     """Starts or cancels a scrub of devices on the responding node, and returns all its devices. Each `order` starts only
     one scrub. Only nodes call this method.
+    """
+    AddDevice: _aio.UnaryUnaryMultiCallable[_devices_pb2.AddDeviceRequest, _devices_pb2.AddDeviceReply]  # type: ignore[assignment]
+    """Adds a directory to the devices of the responding node. Only nodes call this method, for the jobs `device.add` and
+    `device.replace`.
     """
 
 class DevicesServicer(metaclass=_abc_1.ABCMeta):
@@ -77,6 +85,16 @@ class DevicesServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_devices_pb2.ListDevicesReply, _abc.Awaitable[_devices_pb2.ListDevicesReply]]:
         """Starts or cancels a scrub of devices on the responding node, and returns all its devices. Each `order` starts only
         one scrub. Only nodes call this method.
+        """
+
+    @_abc_1.abstractmethod
+    def AddDevice(
+        self,
+        request: _devices_pb2.AddDeviceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_devices_pb2.AddDeviceReply, _abc.Awaitable[_devices_pb2.AddDeviceReply]]:
+        """Adds a directory to the devices of the responding node. Only nodes call this method, for the jobs `device.add` and
+        `device.replace`.
         """
 
 def add_DevicesServicer_to_server(servicer: DevicesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1,0 +1,1 @@
+"""Serves the calls that other nodes make to the daemon itself."""

@@ -1,0 +1,50 @@
+"""Serves the calls with which a job changes this node: adding a device, and restarting the daemon."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+from dwd.api.admin.rpc.base import Context
+from dwd.base.ids import DeviceId, hex_id, parse_hex_id
+from dwd.features.context import FeatureContext
+from dwd.node.blocks.device_adder import DeviceAdder
+from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.config.faults import build_config_error
+from dwd.node.config.load import load
+from dwd.node.context import NodeContext, Restart
+from dwd.node.setup.check import find_config_faults
+from dwd.pb.admin.v1 import admin_pb2, devices_pb2
+
+
+class NodeOrdersServicer:
+    def __init__(self, context: FeatureContext) -> None:
+        self._context = context
+        self._adder = DeviceAdder(context.get(NodeContext), context.get(DeviceMonitor))
+        self._run = context.rng.bits(63) or 1
+
+    async def AddDevice(self, request: devices_pb2.AddDeviceRequest, _: Context) -> devices_pb2.AddDeviceReply:
+        adder = self._adder
+        path = Path(request.path) if request.path else adder.find_directory(DeviceId(parse_hex_id(request.replaces)))
+        candidate = await (adder.examine(path) if request.dry_run else adder.add(path))
+        self._context.workers.wake("node.announce")
+        return devices_pb2.AddDeviceReply(
+            path=str(candidate.path),
+            device=hex_id(candidate.device) if candidate.device else "",
+            neighbors=map(str, candidate.neighbors),
+        )
+
+    async def RestartDaemon(self, request: admin_pb2.RestartDaemonRequest, _: Context) -> admin_pb2.RestartDaemonReply:
+        if request.run in {0, self._run}:
+            await asyncio.to_thread(self._require_valid_settings)
+        if request.run == self._run:
+            self._context.get(Restart).begin()
+        return admin_pb2.RestartDaemonReply(run=self._run)
+
+    def _require_valid_settings(self) -> None:
+        """Raises DwError if the daemon would not start again. A device that it lacks does not keep it from that."""
+        context, config = self._context, self._context.get(Restart).config
+        faults = find_config_faults(load(config, os.environ), context.files, clock=context.clock)
+        if faults := [fault for fault in faults if not fault.path.startswith("device[")]:
+            raise build_config_error(config, faults)
