@@ -130,14 +130,17 @@ def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machi
 
 
 def test_pages_about_disks_work_as_they_are_written(three: Machines) -> None:
-    page = Reader(three, "add-a-disk")
-    three.configure("n2", page.settings)
-    page.through()
+    def read(topic: str) -> Reader:
+        page = Reader(three, topic)
+        for command in ("add n2", "replace 5f0c1d2e"):  # the operator names a path of another machine
+            page.values[f"{command} /var/lib/dwd"] = f"{command} {three.path('n2', '/var/lib/dwd')}"
+        return page
+
+    read("add-a-disk").through()
     settle(three, devices=4)
-    page = Reader(three, "replace-a-disk")
+    read("restart-nodes").through()
+    page = read("replace-a-disk")
     page.values["5f0c1d2e"] = next(one["id"] for one in ask(three, "device list")["devices"] if "disk2" in one["path"])
-    page.through("systemctl stop")
-    shutil.rmtree(three.path("n2", "/srv/disk2"))
     page.through()
     require_pictures(three)
 
