@@ -1,9 +1,18 @@
 """Declares the feature that exports a cluster's configuration to a file, and applies such a file to a cluster."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.plugins.access import ADMINS, EVERYBODY, OPERATE, READ, Access
 from dwd.api.plugins.feature import Feature, Service
+from dwd.meta.core.control.backup_rules import HISTORY, LeftOut
 from dwd.net.middleware.request import Effect
+
+OWN_KINDS = (
+    Kind(
+        name="applied_entries",
+        title="Applied and pruned entries",
+        records={"apply.managed": LeftOut("The next apply records its entries again."), "apply.pruned": HISTORY},
+    ),
+)
 
 FEATURE = Feature(
     name="apply",
@@ -20,5 +29,5 @@ FEATURE = Feature(
             },
         ),
     ),
-    extensions=(KINDS.add("dwd.features.apply.kinds:KINDS"),),
+    extensions=(KINDS.add("dwd.features.apply.feature:OWN_KINDS"),),
 )

@@ -33,7 +33,7 @@ INDIRECT = {
     "dwd.meta.replicated.release_1_4": {"key.deleted"},
 }
 """The modules that compute their paths, each with the kinds that only it knows."""
-HOW = "declare these in the kinds.py of their feature, or in dwd/api/admin/kinds/built_in.py"
+HOW = "declare these in a Kind of their feature, or in dwd/api/admin/kinds/built_in.py"
 
 
 def text_of(node: ast.expr, names: dict[str, Any]) -> str:
