@@ -1,11 +1,25 @@
 """Alerts all regions to destructive operations, and can make them wait for a second operator or a delay."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.plugins.access import ADMIN, OPERATE, READ
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY
 from dwd.meta.core.control.state import Part
 from dwd.regions.approval_delay import DELAY
+
+OWN_KINDS = (
+    Kind(
+        name="approvals",
+        title="Destructive operations and their approvals",
+        records={
+            "approval.operation": HISTORY,
+            "approval.activation": HISTORY,
+            "approval.key": HISTORY,
+            "approval.delay": DERIVED,
+        },
+    ),
+)
 
 FEATURE = Feature(
     name="approvals",
@@ -30,7 +44,7 @@ FEATURE = Feature(
     settings=(DELAY,),
     admin_only=("approvals.",),
     extensions=(
-        KINDS.add("dwd.features.approvals.kinds:KINDS"),
+        KINDS.add("dwd.features.approvals.feature:OWN_KINDS"),
         ALERT_RULES.add("dwd.features.approvals.alerts:SECTIONS"),
     ),
 )
