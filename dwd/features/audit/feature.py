@@ -1,6 +1,6 @@
 """Records requests in a tamper-evident log, archives the log, and exports it to a SIEM."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import NODE_STATUS, RESERVATIONS, SETTINGS_CHECKS, SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
@@ -10,8 +10,38 @@ from dwd.features.audit.recording.hook.levels import OBJECTS
 from dwd.features.audit.retention.settings import SETTINGS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.features.sql.points import SQL_TABLES
+from dwd.meta.core.control.backup_rules import DERIVED, LeftOut, Resumed, Saved
 from dwd.meta.core.control.state import Part
 from dwd.meta.view import TOPOLOGY
+
+_OWN_LOG = LeftOut("A new cluster starts its own audit log, with its own key.")
+
+OWN_KINDS = (
+    Kind(
+        name="siem_sinks",
+        title="SIEM sinks",
+        records={"siem.sink": Saved("SIEM sink", Resumed.ON_CONNECT, progress=("cursor",))},
+        handler="dwd.features.audit.kind_handlers:SinkHandler",
+    ),
+    Kind(
+        name="audit_log",
+        title="Audit log and anchors",
+        records={
+            "audit.anchor": LeftOut(
+                "An anchor stores the roots of the lost cluster's audit log.",
+                "add anchors for the new audit log: `dwctl audit anchor add`",
+            ),
+            "audit.vault": LeftOut(
+                _OWN_LOG.reason,
+                "a new audit log was started: the old segments are in the bucket dwd-audit-*; renew any hold on it",
+            ),
+            "audit.shortage": DERIVED,
+            "audit.compared_level": DERIVED,
+            **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _OWN_LOG),
+        },
+    ),
+)
+"""Each kind says how backups treat its records, and whether a configuration file can manage them."""
 
 FEATURE = Feature(
     name="audit",
@@ -60,7 +90,7 @@ FEATURE = Feature(
     settings=(OBJECTS, *SETTINGS),
     admin_only=("audit.", "siem."),
     extensions=(
-        KINDS.add("dwd.features.audit.kinds:KINDS"),
+        KINDS.add("dwd.features.audit.feature:OWN_KINDS"),
         SQL_TABLES.add("dwd.features.audit.sql_table:TABLE"),
         DOCTOR_CHECKS.add("dwd.features.audit.doctor:CHECKS"),
         NODE_STATUS.add("dwd.features.audit.wiring:add_status"),
