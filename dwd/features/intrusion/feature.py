@@ -1,10 +1,23 @@
 """Detects attacks on the listeners, and throttles or locks out their sources."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.plugins.access import ADMIN, EVERYBODY, NODES_ONLY, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.features.intrusion.core.settings import SETTINGS
+from dwd.meta.core.control.backup_rules import DERIVED, TEMPORARY, Saved
 from dwd.net.middleware.request import Effect
+
+OWN_KINDS = (
+    Kind(
+        name="exemptions",
+        title="Exemptions from attack detection",
+        records={
+            **dict.fromkeys(("security.allowed", "security.allowed-sql"), Saved("exemption from attack detection")),
+            "security.familiar": DERIVED,
+            "security.lockout": TEMPORARY,
+        },
+    ),
+)
 
 FEATURE = Feature(
     name="intrusion",
@@ -31,5 +44,5 @@ FEATURE = Feature(
     settings=SETTINGS,
     admin_only=("security.",),
     audited_fields="address comment credential detector detectors target",
-    extensions=(KINDS.add("dwd.features.intrusion.kinds:KINDS"),),
+    extensions=(KINDS.add("dwd.features.intrusion.feature:OWN_KINDS"),),
 )
