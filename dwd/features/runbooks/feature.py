@@ -1,12 +1,27 @@
 """Runs scripted procedures as durable jobs, with approvals."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING, STATUS
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Saved
 
 _JOBS = "dwd.features.runbooks.wiring:job_kinds"
+
+OWN_KINDS = (
+    Kind(
+        name="runbooks",
+        title="Runbooks",
+        records={"runbook.source": Saved("runbook")},
+        handler="dwd.features.runbooks.kind_handlers:RunbookHandler",
+    ),
+    Kind(
+        name="runbook_runs",
+        title="Runs of runbooks",
+        records={"runbook.run": HISTORY, "runbook.step": HISTORY, "runbook.order": TEMPORARY, "runbook.check": DERIVED},
+    ),
+)
 
 FEATURE = Feature(
     name="runbooks",
@@ -47,7 +62,7 @@ FEATURE = Feature(
     ),
     extensions=(
         ALERT_RULES.add("dwd.features.runbooks.alerts:SECTIONS"),
-        KINDS.add("dwd.features.runbooks.kinds:KINDS"),
+        KINDS.add("dwd.features.runbooks.feature:OWN_KINDS"),
         CONSOLE_PAGES.add("dwd.features.runbooks.pages:PAGES"),
     ),
     audited_fields="step",
