@@ -1,13 +1,22 @@
 """Declares the admin service, the jobs, the workers and the alerts of the trash."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS
 from dwd.api.plugins.access import ADMINS, LIST_OBJECTS, READ, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY
 from dwd.runtime.pacing import PACE_FULL
+
+OWN_KINDS = (
+    Kind(
+        name="trash_space",
+        title="Emptied buckets and the space of the trash",
+        records={"trash.emptied": HISTORY, "node.reclaimable": DERIVED},
+    ),
+)
 
 FEATURE = Feature(
     name="trash",
@@ -32,7 +41,7 @@ FEATURE = Feature(
     audited_arguments="bucket_id entry exact replace since",
     extensions=(
         CONSOLE_PAGES.add("dwd.features.trash.pages:PAGES"),
-        KINDS.add("dwd.features.trash.kinds:KINDS"),
+        KINDS.add("dwd.features.trash.feature:OWN_KINDS"),
         ALERT_RULES.add("dwd.features.trash.alerts:SECTIONS"),
         CLUSTER_STATUS.add("dwd.features.trash.api:add_trash"),
         DOCTOR_CHECKS.add("dwd.features.trash.doctor:CHECKS"),
