@@ -22,6 +22,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.restore.core.sample import CANARY_BUCKET
 from dwd.features.drills.core.ring import SLOTS, canary_body
 from dwd.meta.records import zero_padded_name
+from dwd.meta.view import ControlView
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import read_current_bucket
 from dwd.objects.service import ObjectService
@@ -155,3 +156,12 @@ class Canaries:
     async def _find_page(self, number: int) -> Notes | None:
         record = await self._pages.find(zero_padded_name(number // PAGE % PAGES_KEPT))
         return record.value if record and record.value.first <= number < record.value.count else None
+
+
+def is_drill_bucket(view: ControlView, name: str) -> bool:
+    """Returns whether this is the canary bucket, which must belong to an admin and have no object lock.
+
+    Cluster configuration files ignore that bucket: exporting a file omits it, and applying a file never deletes it.
+    """
+    row = view.bucket(name) if name == BUCKET else None
+    return bool(row and not row.object_lock and (owner := view.user(row.owner)) and owner.admin)

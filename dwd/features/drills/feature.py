@@ -6,11 +6,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.backup_rules import HISTORY, TEMPORARY, LeftOut
 
 _WORKERS = "dwd.features.drills.wiring:build_drill_workers"
 
@@ -27,6 +28,34 @@ def _has_leftovers(scratch: Path) -> bool:
 def _needs_cleanup(context: Any) -> bool:
     return _has_leftovers(context.paths.scratch) or context.meta.view.has_records("drill.injection")
 
+
+OWN_KINDS = (
+    Kind(
+        name="drills",
+        title="Drill schedules",
+        stored_with="schedules",
+        handler="dwd.features.drills.kind_handlers:DrillHandler",
+        after=("backup_policies",),
+    ),
+    Kind(
+        name="canaries",
+        title="Canaries",
+        records={
+            "drill.canary": LeftOut(HISTORY.reason, "enable canaries again: `dwctl drill canary on`"),
+            "drill.canary_page": HISTORY,
+        },
+        handler="dwd.features.drills.kind_handlers:CanaryHandler",
+        after=("buckets",),
+    ),
+    Kind(
+        name="drill_reports",
+        title="Drill reports",
+        records={
+            **dict.fromkeys(("drill.report", "drill.verdict", "drill.signer"), HISTORY),
+            **dict.fromkeys(("drill.draft", "drill.envelope", "drill.injection"), TEMPORARY),
+        },
+    ),
+)
 
 FEATURE = Feature(
     name="drills",
@@ -55,8 +84,8 @@ FEATURE = Feature(
     audited_fields="cron format scenario",
     audited_arguments="rpo rto scenario timeout",
     extensions=(
-        SYSTEM_BUCKETS.add("dwd.features.drills.own_buckets:is_drill_bucket"),
-        KINDS.add("dwd.features.drills.kinds:KINDS"),
+        SYSTEM_BUCKETS.add("dwd.features.drills.canaries:is_drill_bucket"),
+        KINDS.add("dwd.features.drills.feature:OWN_KINDS"),
         ALERT_RULES.add("dwd.features.drills.alerts:SECTIONS"),
     ),
 )
