@@ -15,7 +15,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Objective, Unit
 from dwd.features.alerting.engine.core.silences import ENDED_KEPT_MS
-from dwd.features.slo.alert_bridge import read_maintenance_exclusions
+from dwd.features.alerting.engine.store import maintenance_windows
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import QUIET_SECONDS
 from dwd.features.slo.core.budgets import BudgetStatus, budget_query_spans, budget_status, charge_downtime
@@ -37,13 +37,14 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, Severity
 from dwd.meta.core.control.slo_counters.commands import QUARTER, ListTallies, SumTallies, TallySpan
 from dwd.meta.core.query import Query
-from dwd.meta.records import Records
+from dwd.meta.records import RecordCopy, Records
 
 A = TypeVar("A")
 
 EVENTS_MAX = 100
 EXCLUSIONS_MAX = 200
 _RECORD_NAME = "log"
+WHY_CHARACTERS_MAX = 200
 
 
 @frozen
@@ -185,3 +186,19 @@ class SloReader:
         since_ms = (episode.start - EVENT_SECONDS) * 1000
         queries = (ListEvents(since_unix_ms=since_ms, severity=least, limit=EVENTS_MAX) for least in Severity)
         return with_event(episode, [event for query in queries for event in (await self.read(query)).events])
+
+
+def read_maintenance_exclusions(copy: RecordCopy) -> dict[str, Exclusion]:
+    """Returns the cluster-wide maintenance windows by name. Errors in them do not count against SLO budgets.
+
+    A window that has label matchers is skipped, because it only mutes the matching alerts.
+    """
+    return {
+        window.name: Exclusion(
+            start=window.starts_unix_ms // 1000,
+            end=window.ends_unix_ms // 1000,
+            why=f"{window.comment[:WHY_CHARACTERS_MAX] or 'no reason given'} ({window.name}, by {window.author})",
+        )
+        for window in maintenance_windows(copy)
+        if not window.matchers
+    }

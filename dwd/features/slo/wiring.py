@@ -12,11 +12,11 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
-from dwd.features.slo.alert_bridge import read_maintenance_exclusions
 from dwd.features.slo.collector import Collector, Sender
 from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.uptime import Moment
 from dwd.features.slo.outage_recorder import OutageRecorder
+from dwd.features.slo.reader import read_maintenance_exclusions
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
 from dwd.features.slo.uptime_sampler import UptimeSampler, can_vouch_for_shards
