@@ -1,6 +1,6 @@
 """Declares the SQL feature, which runs queries on files in buckets and on the cluster's own state."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.api.points import LISTENERS, REST_ENDPOINTS
@@ -8,7 +8,13 @@ from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.service.settings import SETTINGS
 from dwd.features.sql.startup import BUILT
+from dwd.meta.core.control.backup_rules import HISTORY, Saved
 from dwd.net.middleware.request import Effect
+
+OWN_KINDS = (
+    Kind(name="sql_views", title="SQL views", records={"sql.view": Saved("SQL view")}),
+    Kind(name="sql_usage", title="Use of SQL allowances", records={"sql.usage": HISTORY}),
+)
 
 FEATURE = Feature(
     name="sql",
@@ -40,7 +46,7 @@ FEATURE = Feature(
     settings=SETTINGS,
     admin_only=("sql.sandbox", "sql.watch"),
     extensions=(
-        KINDS.add("dwd.features.sql.kinds:KINDS"),
+        KINDS.add("dwd.features.sql.feature:OWN_KINDS"),
         REST_ENDPOINTS.add("dwd.features.sql.wiring:endpoints"),
         DOCTOR_CHECKS.add("dwd.features.sql.doctor:CHECKS"),
         MACHINE_FACTS.add(

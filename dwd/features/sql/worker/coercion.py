@@ -9,6 +9,7 @@ from __future__ import annotations
 import datetime as dt
 import re
 from collections import defaultdict
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
@@ -45,6 +46,33 @@ def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checke
         else:
             values[name] = _preserve_number(name, value, uses)
     return replace(checked, values=values)
+
+
+def require_exact(connection: duckdb.DuckDBPyConnection, values: Mapping[str, Value]) -> None:
+    """Raises sql.invalid_parameter if DuckDB would round a parameter's value.
+
+    DuckDB converts a decimal with more than 38 digits to a double, and gives all items of a list one type. So this
+    function passes each decimal and each list of mixed number types through DuckDB, and compares the result.
+    """
+    for name, value in values.items():
+        given = list(_flatten(value))
+        kinds = set(map(type, given))
+        if kinds <= {int, float, Decimal} and (Decimal in kinds or len(kinds) > 1):
+            taken = _flatten(connection.execute("SELECT ?", [value]).fetchall()[0][0])
+            if any(sent != back and str(sent).lower() != "nan" for sent, back in zip(given, taken, strict=True)):
+                hint = (
+                    "a decimal can have at most 38 digits, and the numbers in a list share one type; use fewer "
+                    "digits or send a float"
+                )
+                raise Failure.INVALID_PARAMETER.error(f"parameter ${name:.80} would be rounded", hint=hint)
+
+
+def _flatten(value: object) -> Iterator[object]:
+    if isinstance(value, tuple | list):
+        for item in value:
+            yield from _flatten(item)
+    elif value is not None:
+        yield value
 
 
 def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:

@@ -20,10 +20,13 @@ from dwd.base.units import MIB
 from dwd.features.sql.core.answers import Column, Head
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.frames import FRACTION_WHOLE, Kind
-from dwd.features.sql.core.statements import Mode, Value
-from dwd.features.sql.worker.encoders.choice import encoder_for
+from dwd.features.sql.core.statements import Encoding, Mode, Statement, Value
+from dwd.features.sql.worker.encoders.arrow import ArrowEncoder
+from dwd.features.sql.worker.encoders.base import Encoder
+from dwd.features.sql.worker.encoders.lines import CsvEncoder, JsonEncoder
 from dwd.features.sql.worker.failures import add_column_hint, translate_failure
 from dwd.features.sql.worker.postgres.copy_rows import copy_encoder
+from dwd.features.sql.worker.postgres.rows import PostgresEncoder
 from dwd.features.sql.worker.query import Query
 
 BATCH_ROWS = 2048
@@ -156,3 +159,15 @@ def _report_progress(query: Query) -> Iterator[None]:
     finally:
         finished.set()
         thread.join()
+
+
+def encoder_for(statement: Statement) -> Encoder:
+    match statement.encoding:
+        case Encoding.JSON:
+            return JsonEncoder()
+        case Encoding.CSV:
+            return CsvEncoder()
+        case Encoding.ARROW:
+            return ArrowEncoder()
+        case Encoding.POSTGRES:
+            return PostgresEncoder(statement.binary_columns)

@@ -15,13 +15,12 @@ from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Checked
 from dwd.features.sql.guard.watch import detect_injections
 from dwd.features.sql.worker import database, sandbox
-from dwd.features.sql.worker.coercion import with_exact_parameters
+from dwd.features.sql.worker.coercion import require_exact, with_exact_parameters
 from dwd.features.sql.worker.daemon import Daemon
 from dwd.features.sql.worker.executor import Compiled, execute_query
 from dwd.features.sql.worker.failures import translate_failure
 from dwd.features.sql.worker.files.binding import bind_files, options_hint
 from dwd.features.sql.worker.files.system import FoundFiles
-from dwd.features.sql.worker.numbers import require_exact
 from dwd.features.sql.worker.postgres.introspection import check_with_introspection
 from dwd.features.sql.worker.postgres.parameter_types import cast_parameters, infer_parameter_types
 from dwd.features.sql.worker.postgres.translation.translator import Position, translate_query
