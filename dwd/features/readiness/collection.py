@@ -13,21 +13,37 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.declaration import Kind, Replication, load_kinds
+from dwd.api.admin.operators import get_operator_state, list_operators
 from dwd.api.admin.rpc.status import cluster_status
+from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base import notifications
 from dwd.base.settings.keys import Level, split_key
+from dwd.base.validation.second_factors import ensures_second_factor
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.backup.catalogue.entries import POLICY_KIND
+from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.features.context import FeatureContext
 from dwd.features.readiness import protection
-from dwd.features.readiness.second_factors import collect_second_factors
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.meta.core.control.queries import Topology
+from dwd.objects.iam.directory import SIGN_ON_NAME, SIGN_ON_PREFIX
 from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.failover.core.facts import Weakness
-from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SECOND_FACTORS, SETTINGS, Inventory
+from dwd.regions.failover.core.inventory import (
+    BACKED_UP,
+    DEFAULTS,
+    NO_FACTOR,
+    NOTIFICATIONS,
+    PROVIDER_FACTOR,
+    SECOND_FACTORS,
+    SETTINGS,
+    TOTP_FACTOR,
+    Inventory,
+)
 from dwd.runtime import lazy
 
 _COMPARED_SEPARATELY = frozenset(
@@ -117,6 +133,23 @@ async def _digest_notifications(context: FeatureContext) -> dict[str, str]:
             digests[bucket] = _hash_document(repr(sorted(repr(replace(rule, rule_id="")) for rule in rules)).encode())
         await asyncio.sleep(0)
     return digests
+
+
+async def collect_second_factors(context: AdminContext) -> dict[str, str]:
+    """Lists who needs a second factor to operate this region, so that a failover does not end that unnoticed.
+
+    It omits tokens, which work in one region only.
+    """
+    sign_on, now_ms = SingleSignOn(context), context.clock.unix_ms()
+    enrolled = {row.path.partition("/")[2] for row in context.meta.view.records(f"{TOTP_RECORDS}/")}
+    operators = (await list_operators(context)).operators
+    people = [f"operator/{row.name}" for row in operators if get_operator_state(row, now_ms) == "active"]
+    if sign_on.has_directory_roles():
+        people += [SINGLE_SIGN_ON + SIGN_ON_NAME, *(person for person in enrolled if person.startswith(SIGN_ON_PREFIX))]
+    return {person: TOTP_FACTOR if person in enrolled else NO_FACTOR for person in people} | {
+        SINGLE_SIGN_ON + name: PROVIDER_FACTOR if ensures_second_factor(provider.settings.second_factors) else NO_FACTOR
+        for name, provider in sign_on.providers().items()
+    }
 
 
 async def _list_backup_scopes(context: FeatureContext) -> list[str]:
