@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace
 from typing import NamedTuple
 
 from dwd.base.limits import LIST_PAGE_MAX
+from dwd.base.versions import DRAFTED, NULL_VERSION, is_hidden_version
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.salvage.view import SalvageView
 from dwd.features.backup.repository.tree_reader import describe_keys
-from dwd.features.undo import streams
+from dwd.features.backup.repository.view import View
 from dwd.features.undo.archive import Archive
 from dwd.features.undo.decisions import NO_END, Decision, KeyHistory, Selection
+from dwd.features.undo.spec import UndoSpec
 from dwd.meta.core.shard.commands import BATCH_MAX
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.rows import ObjectRow
@@ -24,6 +27,8 @@ from dwd.objects.history import Deletion, Edited, Event, History, Stream
 COMPARED_MAX = 2_000
 """The most keys that are examined for one page."""
 ONE_KEY_PAGE = 32
+SAVED_VERSIONS_MAX = 5_000
+"""The most versions of one key that are read from a recovery point: the newest, besides the null version."""
 
 
 class Page(NamedTuple):
@@ -119,9 +124,9 @@ class Scanner:
             sources.append(history.iter_versions(replace(query, since=0, edited=True)))
             sources.append(history.iter_trash(trash))
         if self._archive:
-            sources.append(streams.iter_archived(self._archive, spec, after))
+            sources.append(iter_archived(self._archive, spec, after))
         if self._backup:
-            sources.append(streams.iter_saved(self._backup, spec, after))
+            sources.append(iter_saved(self._backup, spec, after))
         return history.merge(sources, adds_latest=not self._backup)
 
 
@@ -139,3 +144,25 @@ def _add(history: KeyHistory, event: Event) -> None:
             history.add_edited(event.fact.row)
         case _:
             pass
+
+
+async def iter_archived(archive: Archive, spec: UndoSpec, after: str) -> Stream:
+    async for change in archive.iter_changes(spec.prefix, after):
+        yield Event(change.name.key, change.stamp, change.after or Deletion(change.stamp))
+
+
+async def iter_saved(backup: View, spec: UndoSpec, after: str) -> Stream:
+    """Yields the versions of a recovery point, which stores those of a key in the order of their IDs."""
+    start = VersionName(bucket=spec.bucket, key=after, version=DRAFTED) if after else None
+    versions = backup.versions(Scope(bucket=spec.bucket, prefix=spec.prefix), after=start)
+    saved = await anext(versions, None)
+    while saved:
+        key, null, others = saved.name.key, list[Event](), deque[Event](maxlen=SAVED_VERSIONS_MAX)
+        while saved is not None and saved.name.key == key:
+            if not is_hidden_version(saved.name.version):
+                (null if saved.name.version == NULL_VERSION else others).append(
+                    Event(key, saved.content.modified, saved)
+                )
+            saved = await anext(versions, None)
+        for event in sorted((*null, *others), key=lambda event: -event.stamp):
+            yield event
