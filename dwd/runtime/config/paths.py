@@ -35,7 +35,7 @@ data_dir/      node.json           the cluster and node that own this data, and 
                set-aside/          the replicas that `dwd rejoin` took out of use (dwd.node.set_aside)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                images/             working copies for trials (dwd.node.upgrade.images)
-               ballast             space that is released when the disk is full (dwd.meta.disk.ballast)
+               ballast             space that is released when the disk is full (dwd.meta.disk.monitor)
                log/ groups/ snapshots/
                heal.sqlite         the log of this node's block repairs (dwd.node.blocks.healing)
                metrics.sqlite      the history of this node's metrics (dwd.features.metrics)
