@@ -24,13 +24,13 @@ from dwd.meta.core.control import (
 from dwd.meta.core.control.commands import (
     ApiTokenCommand,
     AuthorityCommand,
-    DocumentCommand,
     JobCommand,
     KeyCommand,
     MapCommand,
     OperatorCommand,
-    QuotaCommand,
     RemoteCommand,
+    SetBucketDocument,
+    SetQuota,
 )
 from dwd.meta.core.control.events import implied_events, table
 from dwd.meta.core.control.events.commands import RecordEvent
@@ -101,11 +101,11 @@ def _dispatch(  # noqa: C901, PLR0911, PLR0912 - a table
         return operators.apply(control, command, at)
     if isinstance(command, RemoteCommand):
         return remotes.apply(control, command, at)
-    if isinstance(command, DocumentCommand):
+    if isinstance(command, SetBucketDocument):
         return documents.set_document(control, command, at)
     if isinstance(command, ApiTokenCommand):
         return api_tokens.apply(control, command, at)
-    if isinstance(command, commands.UserCommand | QuotaCommand):
+    if isinstance(command, commands.UserCommand | SetQuota):
         return _apply_to_users(control, command, at)
     if isinstance(command, _NodeCommand):
         return _apply_to_nodes(control, command, at)
@@ -167,7 +167,7 @@ def _apply_to_nodes(control: Control, command: _NodeCommand, at: At) -> Receipt:
 
 
 def _apply_to_users(  # noqa: PLR0911 - a table
-    control: Control, command: commands.UserCommand | QuotaCommand, at: At
+    control: Control, command: commands.UserCommand | SetQuota, at: At
 ) -> Receipt:
     match command:
         case commands.CreateUser():
@@ -186,7 +186,7 @@ def _apply_to_users(  # noqa: PLR0911 - a table
             return users.create_join_token(control, command, at)
         case commands.UseJoinToken():
             return users.use_join_token(control, command, at)
-        case QuotaCommand():
+        case SetQuota():
             return quotas.set_quota(control, command, at)
         case _:
             assert_never(command)

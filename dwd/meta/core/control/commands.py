@@ -432,9 +432,6 @@ class SetBucketDocument:
     """
 
 
-DocumentCommand = SetBucketDocument
-
-
 # Commands about how much buckets and users may store.
 
 REPLACES_VERSION = gates.CONDITIONAL_QUOTAS
@@ -473,9 +470,6 @@ class SetQuota:
 
     A mismatch gives Conflict meta.quota_changed. The field is supported from REPLACES_VERSION on.
     """
-
-
-QuotaCommand = SetQuota
 
 
 # Commands about named keys and the rotation of the cluster's keyring.
@@ -878,8 +872,8 @@ ClusterCommand = (
     | CancelDeleteBucket
     | FinishDeleteBucket
     | SetBucketPolicy
-    | DocumentCommand
-    | QuotaCommand
+    | SetBucketDocument
+    | SetQuota
     | UserCommand
     | KeyCommand
     | AuthorityCommand

@@ -14,7 +14,7 @@ from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.bucket_owners import OWNERS, decode_owner
 from dwd.base.ids import Stamp
-from dwd.meta.core.control.commands import DocumentCommand
+from dwd.meta.core.control.commands import SetBucketDocument
 from dwd.meta.core.control.queries import BucketDocument, BucketDocumentsAnswer
 from dwd.meta.core.control.rows import BucketState
 from dwd.meta.core.control.state import Control, Part, check_name
@@ -60,7 +60,7 @@ def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
-def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
+def set_document(control: Control, command: SetBucketDocument, at: At) -> Receipt:
     check_name(command.kind, "the kind of a document")
     if len(command.document) > DOCUMENT_BYTES_MAX:
         raise InvalidArgument("meta.blob_length", f"a document has at most {DOCUMENT_BYTES_MAX} bytes")
@@ -96,11 +96,11 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=epoch)
 
 
-def changes_owner(reader: Reader, command: DocumentCommand) -> bool:
+def changes_owner(reader: Reader, command: SetBucketDocument) -> bool:
     return command.kind == OWNERS and has_version(reader, gates.BUCKET_OWNERS)
 
 
-def _apply_owner_change(control: Control, command: DocumentCommand) -> None:
+def _apply_owner_change(control: Control, command: SetBucketDocument) -> None:
     if not changes_owner(control.tx, command):
         return
     owner = decode_owner(command.document)
@@ -110,7 +110,7 @@ def _apply_owner_change(control: Control, command: DocumentCommand) -> None:
     control.touched.add(Part.QUOTAS)
 
 
-def _check_object_lock_rules(control: Control, command: DocumentCommand) -> None:
+def _check_object_lock_rules(control: Control, command: SetBucketDocument) -> None:
     """Checks that object lock is only enabled on a versioned bucket, and that neither is turned off afterward.
 
     Raises Conflict or InvalidArgument.
