@@ -6,8 +6,7 @@ import ssl
 
 import pytest
 
-from dwd.net.http.cipher_order import prefer_aes_128
-from dwd.net.http.tls import new_server_context
+from dwd.net.http.tls import new_server_context, prefer_aes_128
 from dwd.runtime.tls_transport import lacks_shared_openssl
 
 
