@@ -27,13 +27,14 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id
 from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint, Hints, build_own_hint, supersede_hint
 from dwd.net.discovery.ports import GossipReply
-from dwd.net.discovery.twin_sightings import TwinSightings
 from dwd.runtime.files import Files
 
 HINTS_MAX = 1_000
 """The most hints that are loaded from the file. It is the maximum number of nodes in a cluster."""
 HEARD_MAX = 256
 """The maximum number of addresses in one gossip reply. If more are known, successive replies rotate through them."""
+REMEMBERED_SECONDS = 360.0
+"""How long a sighting counts. It exceeds the five minutes that Kubernetes waits at most before a restart."""
 _log = structlog.get_logger("dwd.addresses")
 
 
@@ -159,3 +160,24 @@ def _decode_hint(node: NodeId, document: Any) -> Hint:
     if not 0 < incarnation <= INCARNATION_MAX:
         raise ValueError("no incarnation")
     return Hint(node=node, address=str(document["address"]), incarnation=incarnation)
+
+
+class TwinSightings:
+    """Remembers the nodes that this node has recently seen running twice, for the cluster status and the alerts.
+
+    It holds at most one sighting per node of the cluster.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._seen_at: dict[NodeId, float] = {}
+
+    def record(self, node: NodeId, holder_address: str, twin: str) -> None:
+        """Records that a second daemon, which `twin` locates, has tried to act as the node at `holder_address`."""
+        if node not in self.list_recent():
+            _log.warning("a node runs twice", peer=hex_id(node), address=holder_address, twin=twin)
+        self._seen_at[node] = self._clock.monotonic()
+
+    def list_recent(self) -> list[NodeId]:
+        now = self._clock.monotonic()
+        return [node for node, seen_at in self._seen_at.items() if now - seen_at < REMEMBERED_SECONDS]

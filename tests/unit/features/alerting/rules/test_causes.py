@@ -49,7 +49,7 @@ from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNo
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.records import Records, zero_padded_name
-from dwd.net.discovery.twin_sightings import TwinSightings
+from dwd.net.discovery.table import TwinSightings
 from dwd.net.pki.authority import AUTHORITY_DAYS, create_authority
 from dwd.net.rpc.routes.table import Route
 from dwd.node import network
