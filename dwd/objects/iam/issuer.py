@@ -21,6 +21,7 @@ from dwd.meta.core.control.iam.entities import (
     DISABLED,
     GENERATION,
     LDAP_DISABLED_AT,
+    MINIO_USER,
     SECONDS_MAX,
     STS_USER,
     Attributes,
@@ -28,6 +29,7 @@ from dwd.meta.core.control.iam.entities import (
 )
 from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
+from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.access.patterns import Pattern, split_pattern
@@ -37,7 +39,6 @@ from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.directory import Directory, Person
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
-from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import (
     SESSION_PREFIX,
     Issued,
@@ -47,6 +48,7 @@ from dwd.objects.iam.sessions import (
     encrypt_session,
 )
 from dwd.objects.iam.stored_policies import read_policy_to_store
+from dwd.objects.settings import MINIO_COMPATIBLE
 
 SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
 POLICY_CHARACTERS_MAX = 2_048
@@ -185,3 +187,19 @@ def matches_claims(claims: Claims, conditions: Mapping[str, list[str]]) -> bool:
 def _build_role_denial(request: SessionRequest) -> PermissionDenied:
     """Returns an error that does not reveal whether the role exists."""
     return PermissionDenied("sts.access_denied", f"Not authorized to assume the role {request.role_arn[:128]}.")
+
+
+def is_placeholder_role(view: ControlView, user: str, role_arn: str) -> bool:
+    """Returns whether AssumeRole ignores the ARN, and issues a session with the user's own rights.
+
+    MinIO ignores RoleArn, but SDKs require it. Clients written for MinIO therefore send an arbitrary value.
+
+    The ARN is never ignored for a user who has a role, because a typo must not give the session wider rights.
+    """
+    attributes = view.iam_attributes(Entity.USER, user)
+    if Entity.ROLE.list_referenced(attributes) or not (
+        MINIO_USER in attributes or MINIO_COMPATIBLE.effective_value(view.topology())
+    ):
+        return False
+    name = parse_role_name(role_arn)
+    return not (name and view.iam_attributes(Entity.ROLE, name[:255]))
