@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from itertools import chain
 
@@ -23,7 +23,8 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, Unavailable
-from dwd.base.ids import BlockId, ClusterId
+from dwd.base.ids import BlockId, ClusterId, Stamp
+from dwd.blocks.pins.guard import PIN_SECONDS_MAX
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, parse_remote_tier
 from dwd.blocks.remote_tiers import AWAY, LOST
 from dwd.meta.client import MetaClient
@@ -39,7 +40,6 @@ from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.core.retry_policy import should_retry
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
-from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import read_first_page
 from dwd.objects.transfer.remotes import Remotes
 from dwd.runtime.files import Buffer
@@ -62,6 +62,8 @@ VERSIONING_SECONDS = 3_600.0
 """How long a node remembers whether it has to delete versions in a tier."""
 CHECKED = "check"
 """The name of the object that tests whether a tier is usable."""
+BUCKETS_MAX = 4_096
+"""The most buckets whose keys `RecentKeys` holds."""
 _LOSS_CODES = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
 """The errors of a server that has lost all or part of a block."""
 _log = structlog.get_logger("dwd.transfer")
@@ -314,3 +316,27 @@ async def _read_range(bucket: RemoteBucket, key: str, wanted: ByteRange) -> byte
 def _report_lost(tier: RemoteTier, stored: StoredBlock, why: str) -> Corrupt:
     _log.error("block lost in a remote tier", depot=str(tier), block=stored.block.hex(), reason=why)
     return Corrupt(LOST, f"block {stored.block.hex()} is missing or corrupt on remote {tier.remote}: {why}")
+
+
+class RecentKeys:
+    """Caches the encryption keys of buckets whose blocks were recently read from a remote tier.
+
+    Each key is cached in wrapped (encrypted) form, as part of its bucket's metadata row. Deleting a bucket also deletes
+    its keys. With the cached keys, a download that is already running can still finish.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._rows: dict[tuple[str, Stamp], tuple[float, BucketRow]] = {}
+        """The expiry time and row of each bucket, keyed by name and creation time, oldest entry first."""
+
+    def remember(self, row: BucketRow) -> None:
+        now = self._clock.monotonic()
+        self._rows.pop((row.name, row.created), None)
+        self._rows[row.name, row.created] = now + PIN_SECONDS_MAX, row
+        while self._rows[oldest := next(iter(self._rows))][0] < now or len(self._rows) > BUCKETS_MAX:
+            del self._rows[oldest]
+
+    def rows(self, bucket: str) -> Iterator[BucketRow]:
+        """Yields the cached rows of all buckets that had this name."""
+        yield from [row for _, row in self._rows.values() if row.name == bucket]
