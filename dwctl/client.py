@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from dwctl.context import ClusterContext
+from dwctl.context import ClusterContext, save_store_name
 from dwctl.credentials import load_credentials, now_unix_ms, read_authority, read_token
 from dwctl.dial import Answering, Dial
 from dwctl.dry_run import stop_if_dry_run
@@ -122,6 +122,8 @@ def connect(context: ClusterContext, *, warned: set[str] | None = None) -> Itera
             if (warning := describe_release_mismatch(node.version)) and warning not in warned:
                 warned.add(warning)
                 chosen_output().note(warning)
+            if node.cluster_name and not node.stale:
+                context = save_store_name(context, node.cluster_name, node.region)
             yield AdminClient(node.channel, node.address, context, node.version)
             return
     if fenced:

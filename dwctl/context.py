@@ -22,6 +22,7 @@ from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.rescue_hint import ISSUE_COMMAND
+from dwd.base.store_names import format_store_name
 from dwd.base.user_files import read_text
 
 
@@ -58,6 +59,11 @@ class ClusterContext:
         such a recovery.
         """
         return int(self.document.get("recovery_epoch", 0))
+
+    @property
+    def store_name(self) -> str:
+        """The cluster's name and region, as a node last reported them."""
+        return format_store_name(str(self.document.get("cluster", "")), str(self.document.get("cluster_region", "")))
 
     def find_first_node(self, now_ms: int) -> str:
         """Returns the address of the node to try before all others, or an empty string.
@@ -203,6 +209,26 @@ def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *
     except OSError:
         return False
     return True
+
+
+def save_store_name(context: ClusterContext, cluster: str, region: str) -> ClusterContext:
+    """Saves a changed name or region to cluster.json if it can be written, and returns the updated context."""
+    if format_store_name(cluster, region) == context.store_name:
+        return context
+    names = {"cluster": cluster, "cluster_region": region}
+    with suppress(OSError, DwError):
+        document = read_cluster(context.path).document
+        if all(row["id"] for row in document["nodes"]):  # otherwise `dev up` is still writing the file
+            write_atomically(context.path, json.dumps({**document, **names}, indent=2) + "\n", mode=0o600)
+    return replace(context, document={**context.document, **names})
+
+
+def read_store_name(chosen: str | None) -> str:
+    """Returns the name and region of the store that `find_cluster` selects, or "" if that fails."""
+    try:
+        return find_cluster(chosen).store_name
+    except DwError:
+        return ""
 
 
 def save_current_context(name: str, cluster: Path) -> str:

@@ -49,6 +49,8 @@ class Answering:
     """
     version: str = ""
     """The node's release, or empty if it was not reported."""
+    cluster_name: str = ""
+    region: str = ""
 
 
 class Dial:
@@ -104,6 +106,8 @@ class Dial:
                     authorities=reply.authorities,
                     stale=reply.stale,
                     version=reply.version,
+                    cluster_name=reply.cluster_name,
+                    region=reply.region,
                 )
 
     def close(self) -> None:

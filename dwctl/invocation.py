@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -50,6 +50,8 @@ class Invocation:
     """The last CSV header printed, so that streamed rows do not repeat it."""
     warned: set[str] = field(default_factory=set)
     """The warnings about node releases that were already printed, so that reconnecting does not repeat them."""
+    name_store: Callable[[], str] = str
+    """Returns the name of the store that the command acts on, for prompts. It is empty for a local command."""
 
     def deadline(self, otherwise_seconds: float = math.inf) -> float:
         """Returns the monotonic deadline for a wait that starts now, using --timeout if it was given."""

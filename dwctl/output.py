@@ -289,6 +289,8 @@ def confirm(question: str, *, yes: bool, name: str = "", scripts_pass: bool = Fa
             f'nothing was changed: "{question}" needs confirmation, but there is no terminal',
             hint="pass --yes to confirm, or --dry-run to see what would be done",
         )
+    if store := current_invocation().name_store():
+        question = f"[{escape_invisible(store)}] {question}"
     try:
         print_stderr(f"{question}\nType {escape_invisible(name)} to continue: " if name else f"{question} [y/N] ")
         answer = sys.stdin.readline().strip()

@@ -7,12 +7,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
 
 import typer
 
-from dwctl.context import ClusterContext, NodeEntry, find_cluster, save_discovered_nodes
+from dwctl.context import ClusterContext, NodeEntry, find_cluster, read_store_name, save_discovered_nodes
+from dwctl.invocation import current_invocation
 from dwd.base import documents
 
 if TYPE_CHECKING:
@@ -49,6 +50,7 @@ class LazyClient:
     """
 
     def __init__(self, cleanup: ExitStack, context: str | None) -> None:
+        current_invocation().name_store = partial(read_store_name, context)
         self._connect = cache(lambda: cleanup.enter_context(admin(context)))
 
     def __getattr__(self, name: str) -> Any:
@@ -72,8 +74,9 @@ def connected(cluster: ClusterContext) -> Iterator[AdminClient]:
     from dwctl.renewal import renew_when_due
 
     with connect(cluster) as client:
+        current_invocation().name_store = lambda: (client.cluster or cluster).store_name
         yield client
-        renew_when_due(client, cluster)
+        renew_when_due(client, client.cluster or cluster)
 
 
 def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:

@@ -36,10 +36,11 @@ app = typer.Typer(no_args_is_help=True)
 def list_(sink: Output) -> None:
     """List the saved contexts."""
     known = contexts.list_contexts()
-    rows = ((name, "yes" if current else "-", path) for name, (path, current) in known.items())
+    stores = {name: contexts.read_store_name(path) for name, (path, _) in known.items()}
+    rows = ((name, "yes" if current else "-", path, stores[name] or "-") for name, (path, current) in known.items())
     sink.table(
-        table("contexts", ("name", "current", "cluster"), rows),
-        {"contexts": [{"name": n, "cluster": p, "current": c} for n, (p, c) in known.items()]},
+        table("contexts", ("name", "current", "cluster", "store"), rows),
+        {"contexts": [{"name": n, "cluster": p, "current": c, "store": stores[n]} for n, (p, c) in known.items()]},
     )
     warn_of_override()
 
@@ -48,12 +49,12 @@ def list_(sink: Output) -> None:
 def use(
     sink: Output,
     cluster: Annotated[str, typer.Argument(help="A cluster.json, its directory, or a context name.")],
-    name: Annotated[str, typer.Option(help="Name for the context; default: the cluster name.")] = "",
+    name: Annotated[str, typer.Option(help="Name for the context; default: the cluster's name and region.")] = "",
 ) -> None:
     """Set the current context."""
     path = contexts.resolve_cluster_file(cluster)
     loaded = contexts.read_cluster(path)
-    cluster_name = str(loaded.document.get("cluster", ""))
+    cluster_name = "-".join(filter(None, (str(loaded.document.get(key, "")) for key in ("cluster", "cluster_region"))))
     chosen = name or (
         cluster_name if cluster_name and Path(cluster_name).name == cluster_name else path.resolve().parent.name
     )
@@ -129,9 +130,11 @@ def show(sink: Output, context: ContextOption = None) -> None:
         return
     credentials = read_credentials(cluster)
     role, error = _fetch_role(cluster)
+    cluster = read_cluster(cluster.path)  # the node may have reported another name
     left = credentials.seconds_left(now_unix_ms())
     document = {
         "cluster": str(cluster.document.get("cluster", "")),
+        "region": str(cluster.document.get("cluster_region", "")),
         "cluster_id": credentials.cluster_id,
         "path": str(cluster.path),
         "operator": credentials.name,
@@ -145,7 +148,7 @@ def show(sink: Output, context: ContextOption = None) -> None:
         f"until {format_utc(credentials.ends_unix_ms)}" if left > 0 else f"since {format_utc(credentials.ends_unix_ms)}"
     )
     human = (
-        f"cluster      {document['cluster']} ({credentials.cluster_id})\ncontext      "
+        f"cluster      {cluster.store_name} ({credentials.cluster_id})\ncontext      "
         f"{cluster.path}\noperator     {credentials.name}\nrole         "
         f"{role or 'unknown (no node reported it)'}\ncertificate  {format_time_left(left)}, {until}\nnodes        "
         f"{', '.join(node.grpc for node in cluster.nodes)}"

@@ -54,7 +54,7 @@ def _render_title(overview: diagnosis_pb2.Overview, width: int) -> Line:
         else ""
     )
     left: Line = [
-        (f" {status.cluster_name or status.cluster_id} ", "bold reverse"),
+        (f" {status_page.name_store(status)} ", "bold reverse"),
         (f" ● {status_page.describe_health(status)}", status_page.choose_health_colour(status)),
         (f"   {up}/{len(status.nodes)} nodes", "" if up == len(status.nodes) else "yellow"),
     ]

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.redundancy import describe_single_copies
+from dwd.base.store_names import format_store_name
 from dwd.base.units import counted, format_bytes, format_duration, format_period, format_time_left, natural_sort_key
 
 if TYPE_CHECKING:
@@ -227,13 +228,17 @@ def list_health_problems(found: admin_pb2.ClusterStatusReply) -> list[str]:
     return [*lines, f"and {more} more: dwctl cluster status --json"] if more else lines
 
 
+def name_store(status: admin_pb2.ClusterStatusReply) -> str:
+    return format_store_name(status.cluster_name or status.cluster_id, status.region)
+
+
 def title(found: admin_pb2.ClusterStatusReply) -> str:
     """Returns the headline, which states the cluster's health and any critical alerts.
 
     The reply's `health` field covers only nodes, Raft groups, devices and blocks. A cluster can therefore be "healthy"
     while a critical alert fires or its region is behind, so the headline must mention those too.
     """
-    cluster = f"cluster {found.cluster_name or found.cluster_id}"
+    cluster = f"cluster {name_store(found)}"
     if not found.alerts.critical:
         return f"{cluster} is {describe_health(found)}"
     firing = f"has {counted(found.alerts.critical, 'critical alert')} firing"

@@ -21,6 +21,7 @@ from dwd.base.policy import Policy
 from dwd.base.regions import Federation
 from dwd.base.replication import REPLICATION, Replication, decode_replication
 from dwd.base.settings.declaration import Setting
+from dwd.base.store_names import DEFAULT_REGION, format_store_name
 from dwd.base.strong_buckets import Pact
 from dwd.meta.bucket_groups import BucketGroups, has_member
 from dwd.meta.change_journal import ChangeJournal, Changes
@@ -174,6 +175,17 @@ class ControlView:
     def federation(self) -> Federation | None:
         """Returns the federation that this region belongs to, or None. It is cached until its config changes."""
         return self._federation[None]
+
+    def region_name(self) -> str:
+        """Returns this region's name in its federation, or else the `node.region` that operators chose, or ""."""
+        if (federation := self.federation()) is not None:
+            return federation.own.name
+        return next((row.domain.region for row in self.topology().nodes if row.domain.region != DEFAULT_REGION), "")
+
+    def store_name(self) -> str:
+        """Returns the cluster's name and region, for people."""
+        cluster = self.topology().cluster
+        return format_store_name(cluster.name if cluster else "", self.region_name())
 
     def region_reports(self) -> bytes:
         """Returns the regions' encoded health reports for `dwd.regions.failover`, cached until they change."""

@@ -1,4 +1,4 @@
-"""Adds and replaces disks, and restarts nodes, with dwctl alone."""
+"""Adds and replaces disks, restarts nodes and renames a cluster, with dwctl alone."""
 
 from __future__ import annotations
 
@@ -122,7 +122,9 @@ def test_disks_are_replaced_without_a_restart_and_found_after_the_loss_of_the_id
         assert "no longer on the file system" in node.dwctl("device", "replace", before[str(third)], "--yes").err
         node.dwctl("device", "replace", before[str(mount(stack, third))], "--yes").good()
         assert set(list_devices(node, "retired").values()) == {before[str(second)], before[str(third)]}
-        until("the old disk is forgotten", lambda: str(second) not in (node.identity / "added-devices.json").read_text())
+        until(
+            "the old disk is forgotten", lambda: str(second) not in (node.identity / "added-devices.json").read_text()
+        )
         node.dwctl("node", "restart", "a", "--yes").good()
         assert list_devices(node).keys() == {f"{node.data}/devices/d0", str(third), str(fourth)}
         node.dwctl("cluster", "verify").good()
@@ -180,3 +182,24 @@ def test_three_nodes_get_a_disk_and_restart_in_turn_under_traffic(tmp_path: Path
     load.check()
     assert [cluster.log(name).count("starting again, as ordered") for name in cluster.names] == [1, 1, 1]
     assert [device["state"] for device in cluster.status()["devices"] if device["path"] == str(disk)] == ["active"]
+
+
+@pytest.mark.slow
+def test_a_new_name_and_the_region_reach_status_contexts_and_prompts(tmp_path: Path) -> None:
+    node = Node(tmp_path)
+    node.config.write_text(node.config.read_text().replace("[node]\n", '[node]\nregion = "eu"\n'))
+    node.init()
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        assert "letters" in node.dwctl("cluster", "rename", "two words").exits(2).err
+        node.dwctl("cluster", "rename", "prod").good()
+        assert run("dwctl.main", "status", env=node.env).good().out.startswith("cluster prod in eu is")
+        assert "cluster.name" not in run("dwctl.main", "export", env=node.env).good().out
+    assert node.dwctl("context", "use", str(node.operator)).good().json["context"] == "prod-eu"
+    assert [context["store"] for context in node.dwctl("context", "list").good().json["contexts"]] == ["prod in eu"]
+    keyboard, terminal = os.openpty()
+    with os.fdopen(keyboard, "wb", buffering=0) as keys, os.fdopen(terminal) as stdin:
+        keys.write(b"n\n")
+        command = [sys.executable, "-m", "dwctl.main", "user", "disable", "admin"]
+        subprocess.run(command, stdin=stdin, stdout=stdin, stderr=stdin, env=os.environ | node.env, check=False)
+        assert b"[prod in eu] Disable all access" in os.read(keyboard, 4096)

@@ -139,6 +139,7 @@ def test_pages_about_disks_work_as_they_are_written(three: Machines) -> None:
     read("add-a-disk").through()
     settle(three, devices=4)
     read("restart-nodes").through()
+    read("rename-a-cluster").through()
     page = read("replace-a-disk")
     page.values["5f0c1d2e"] = next(one["id"] for one in ask(three, "device list")["devices"] if "disk2" in one["path"])
     page.through()

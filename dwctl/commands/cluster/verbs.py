@@ -1,4 +1,4 @@
-"""dwctl cluster: shows the cluster's status and verifies its redundancy."""
+"""dwctl cluster: shows the cluster's status, renames it, and verifies its redundancy."""
 
 from __future__ import annotations
 
@@ -9,11 +9,12 @@ import typer
 
 from dwctl.commands.cluster import recover
 from dwctl.commands.cluster.settings import tier
+from dwctl.commands.cluster.settings.changes import ReasonOption, change_settings
 from dwctl.commands.net import authority
-from dwctl.jobs import follow_job, print_job_result, start_job
+from dwctl.jobs import DryRunFlag, follow_job, print_job_result, start_job
 from dwctl.live_view import poll_cluster, show
 from dwctl.output import Output
-from dwctl.session import ContextOption, admin, as_document, cluster_status
+from dwctl.session import Client, ContextOption, admin, as_document, cluster_status
 from dwctl.views import status_page
 from dwd.base.exits import Exit
 from dwd.base.units import counted
@@ -63,6 +64,20 @@ def status(
         sink.page(lines, status_page.tables(reply), as_document(reply))
     if check:
         raise typer.Exit(CHECK_EXITS.get(reply.health, Exit.FAILED))
+
+
+@app.command(epilog="Example: dwctl cluster rename prod")
+def rename(
+    client: Client,
+    sink: Output,
+    name: Annotated[str, typer.Argument(help="New name of the cluster.")],
+    reason: ReasonOption = "",
+    dry_run: DryRunFlag = False,
+) -> None:
+    """Change the name that alerts, pages and prompts show. The cluster's ID, region and certificates stay."""
+    request = client.settings_pb.SettingsChangeRequest(reason=reason)
+    request.wishes.add(name="cluster.name", value=name)
+    change_settings(client, sink, request, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl cluster verify --pages")

@@ -58,6 +58,7 @@ def alert_service(context: FeatureContext) -> AlertService:
         topology = meta.view.topology()
         return AlertContext(
             cluster=topology.cluster.name if topology.cluster else cluster_id,
+            region=meta.view.region_name(),
             cluster_id=cluster_id,
             rules=rules,
             channels=channels.known(),

@@ -77,6 +77,7 @@ device.add device.replace node.restart upgrade.finalize upgrade.regions upgrade.
 _SETTINGS = _split_names("""
 audit.hot_period audit.quota audit.retention_years audit.seal_after autopilot.enabled autopilot.grace
 blocks.auto_convert blocks.default_profile blocks.tier classes.allowed_numbers classes.detect_percent
+cluster.name
 compliance.directory_people compliance.hipaa compliance.incident_silence compliance.iso27001 compliance.logoff
 compliance.pci compliance.review_interval compliance.soc2 layout.automatic
 notifications.outbox_bytes_max objects.default_compression objects.minio_compatible objects.new_buckets

@@ -60,6 +60,7 @@ class DirectNotice:
             dedup_key=f"dwd-{operation.id}",
             delivery_id=f"dwd-{operation.id}",
             cluster=alert_service(self._context).config().cluster,
+            region=self._context.meta.view.region_name(),
             title=REMOVED.summary_of(tuple(labels.items())),
             severity=REMOVED.severity,
             at_unix_ms=now,

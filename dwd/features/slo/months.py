@@ -78,9 +78,9 @@ class MonthlyReports:
         return calendar_month(month, self._reader.zone, start=before.period.end if before else None)
 
     async def build_report(self, objectives: Sequence[Objective], period: Period) -> Report:
-        reader, cluster = self._reader, self._meta.view.topology().cluster
+        reader = self._reader
         return Report(
-            cluster=cluster.name if cluster else "",
+            cluster=self._meta.view.store_name(),
             period=period,
             made=reader.now,
             explanations=tuple(

@@ -11,6 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_valida
 
 from dwd.base import limits
 from dwd.base.balance import Strategy
+from dwd.base.store_names import DEFAULT_REGION
 from dwd.base.units import GIB, KIB, MIB
 from dwd.runtime.config.values import Address, Auto, Label, Name, RegionProxy, Size, parse_by_field_type
 from dwd.runtime.resources import can_fit_device_processes
@@ -49,7 +50,7 @@ class Node(Section):
         ),
     )
     region: Name = Field(
-        default="local",
+        default=DEFAULT_REGION,
         description="Region name. A region is a whole cluster with its own consensus. Use one value on all its nodes.",
     )
     zone: Name = Field(

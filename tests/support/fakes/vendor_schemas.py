@@ -127,7 +127,7 @@ WEBHOOK = record(
         "action": one_of("trigger", "acknowledge", "resolve", "message"),
         "severity": one_of("info", "warning", "critical"),
         "time": TIME,
-        **dict.fromkeys(("id", "dedup_key", "cluster", "title", "text", "command", "runbook", "by"), STRING),
+        **dict.fromkeys(("id", "dedup_key", "cluster", "region", "title", "text", "command", "runbook", "by"), STRING),
         "labels": STRINGS,
         "alerts": items(
             record(

@@ -78,7 +78,7 @@ ADD_OR_TUNE = """
     audit anchor add; audit seal;
     backup export; backup import; backup keygen; backup repo add; backup repo schedule; backup verify;
     bucket create; bucket quota; bucket rules set; bucket rules unset; bucket set; cluster verify; context find;
-    context forget; context login; context trust;
+    cluster rename; context forget; context login; context trust;
     context use; dev down; dev kill; dev pause; dev resume; dev run; dev start; dev stop; dev up; heal pace;
     backup flush; backup policy set; backup run; backup throttle;
     compliance proposal dismiss; compliance totp confirm; compliance totp enroll;
@@ -131,6 +131,7 @@ RISKY_OPTIONS = {
     "geo conflict resolve": ("--all",),
     "geo conflict strategy": ("--keep-days", "1"),
     "geo dead-letters retry": ("--force",),
+    "node restart": ("--pending",),
     "object cp": ("-r",),
     "object delete": ("--prefix", "old/"),
     "shard split": ("--at", "photos/m"),

@@ -38,7 +38,7 @@ def test_option_wins_over_environment_wins_over_the_current_context(
 def test_context_is_used_listed_and_forgotten(dwctl: Dwctl, cluster: Path) -> None:
     assert dwctl("context", "use", str(cluster.parent)).code == 0
     assert dwctl("context", "list", "--json").document == {
-        "contexts": [{"name": "lab", "cluster": str(cluster), "current": True}]
+        "contexts": [{"name": "lab", "cluster": str(cluster), "current": True, "store": ""}]
     }
     assert dwctl("context", "use", "nowhere").code == 3
     assert dwctl("context", "forget", "lab").code == 0

@@ -21,6 +21,7 @@ from dwd.api.admin.settings.names import format_scope, look_up_setting, require_
 from dwd.api.admin.settings.snapshot import read_snapshot
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.settings.cluster_name import CLUSTER_NAME
 from dwd.base.settings.declaration import AnySetting
 from dwd.base.settings.frameworks import ENABLED
 from dwd.base.settings.keys import Scope, split_key
@@ -33,6 +34,7 @@ from dwd.meta.settings import VERSION_MAX
 _CHANGE, _REMOTE = "ClusterSettings/ChangeSettings", "remote:"
 _CLASSES = {setting: name for name, setting in CLASS_PLACES.items()}
 _OWN_COMMANDS: dict[AnySetting, str] = {
+    CLUSTER_NAME: "dwctl cluster rename",
     VERSION_MAX: "dwctl settings set",
     **dict.fromkeys(ENABLED.values(), "dwctl compliance enable"),
 }

@@ -68,13 +68,16 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         return recovery.list_recoveries(self._context)
 
     async def TellEpoch(self, request: pb.TellEpochRequest, context: Context) -> pb.TellEpochReply:
-        """Returns this node's recovery epoch and the certificate authorities that it trusts."""
+        """Returns this node's recovery epoch, the certificate authorities that it trusts, and the store's name."""
         topology = self._context.meta.view.topology_or_none()
         authorities = b"" if topology is None else build_ca_bundle(topology.authorities())
         stale = not self._context.meta.freshness.is_fresh()
-        return pb.TellEpochReply(
+        reply = pb.TellEpochReply(
             epoch=self._context.recovery.epoch, authorities=authorities, stale=stale, version=VERSION
         )
+        if topology is not None and topology.cluster is not None:
+            reply.cluster_name, reply.region = topology.cluster.name, self._context.meta.view.region_name()
+        return reply
 
     async def Inspect(self, request: pb.InspectRequest, context: Context) -> pb.InspectReply:
         """Reports this node's Raft replicas and saved recovery orders, for planning a recovery."""

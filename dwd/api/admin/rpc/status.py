@@ -142,7 +142,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
         cluster_id=context.cluster, answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch
     )
     if topology.cluster is not None:
-        reply.cluster_name = topology.cluster.name
+        reply.cluster_name, reply.region = topology.cluster.name, context.meta.view.region_name()
     if topology.layout is not None:
         reply.layout_epoch = topology.layout.epoch
     reply.regions = await summarize_regions(context)

@@ -12,6 +12,7 @@ from dwd.api.admin.rpc import healing, status
 from dwd.api.admin.rpc.cluster_settings.in_use import check_all_on_nodes
 from dwd.api.admin.why.snapshot import ClusterSnapshot, DeferredRepair, DeviceSnapshot, GroupSnapshot, NodeSnapshot
 from dwd.base.ids import NodeId, parse_hex_id
+from dwd.base.store_names import format_store_name
 from dwd.cluster.survival.core.dead import AUTOPILOT, dead_nodes
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
@@ -64,7 +65,7 @@ def snapshot_of(
     names = {node.id: node.name or node.id for node in found.nodes}
     now_ms, degraded = found.now_unix_ms, found.redundancy
     return ClusterSnapshot(
-        name=found.cluster_name or found.cluster_id,
+        name=format_store_name(found.cluster_name or found.cluster_id, found.region),
         health=found.health,
         nodes=tuple(_convert_node(node, silence(node.id), now_ms) for node in found.nodes),
         devices=tuple(

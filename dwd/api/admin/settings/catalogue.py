@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.base.settings.cluster_name import CLUSTER_NAME
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
 from dwd.blocks.healing.core.heal_settings import DEADLINE, EXPOSURE_MINUTES, PACE
@@ -30,6 +31,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     BANDWIDTH,
     *CLASS_PLACES.values(),
     CLASSIC_BUCKETS,
+    CLUSTER_NAME,
     DAY,
     DEADLINE,
     DEFAULT_COMPRESSION,

@@ -76,6 +76,7 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         trigger = make_test_alert(
             key=f"dwd-test-{hex_id(self._context.meta.random_id())}",
             cluster=topology.cluster.name if topology.cluster else "",
+            region=self._context.meta.view.region_name(),
             severity=severities[0],
             by=str(peer_of(context)),
             now_unix_ms=self._context.clock.unix_ms(),
@@ -181,7 +182,9 @@ def _to_message(channel: Channel) -> pb.AlertChannel:
     )
 
 
-def make_test_alert(*, key: str, cluster: str, severity: Severity, by: str, now_unix_ms: int) -> Notification:
+def make_test_alert(
+    *, key: str, cluster: str, region: str, severity: Severity, by: str, now_unix_ms: int
+) -> Notification:
     """Returns the notification that opens a test alert.
 
     `key` is its deduplication key. It must be new, so that the receiver does not merge the test with an existing
@@ -192,6 +195,7 @@ def make_test_alert(*, key: str, cluster: str, severity: Severity, by: str, now_
         dedup_key=key,
         delivery_id=key,
         cluster=cluster,
+        region=region,
         title="Alert channel test",
         severity=severity,
         at_unix_ms=now_unix_ms,

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import LiteralString
 
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import ClusterId, DeviceId, JobId, LayoutEpoch, NodeId, Stamp
 from dwd.base.policy import Criticality, Tier
+from dwd.base.settings.cluster_name import CLUSTER_NAME
 from dwd.base.versions import Versioning
 from dwd.meta.core.control import api_tokens, authorities, documents, keys, operators, queries, remotes, reshardings
 from dwd.meta.core.control.events import read as events
@@ -110,7 +112,7 @@ def run_query(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PL
 
 
 def topology(reader: Reader) -> queries.Topology:
-    return queries.Topology(
+    stored = queries.Topology(
         cluster=cluster(reader),
         nodes=tuple(_decode_node(row) for row in reader.rows("SELECT * FROM nodes ORDER BY node")),
         devices=tuple(_decode_device(row) for row in reader.rows("SELECT * FROM devices ORDER BY device")),
@@ -132,6 +134,9 @@ def topology(reader: Reader) -> queries.Topology:
         staged_layout=_read_staged_layout(reader),
         authority_rows=authorities.list_authorities(reader),
     )
+    if stored.cluster is not None and (name := CLUSTER_NAME.effective_value(stored)):
+        return replace(stored, cluster=replace(stored.cluster, name=name))
+    return stored
 
 
 def _read_staged_layout(reader: Reader) -> StagedLayoutRow | None:

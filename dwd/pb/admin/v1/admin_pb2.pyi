@@ -81,6 +81,7 @@ class ClusterStatusReply(_message.Message):
 
     CLUSTER_ID_FIELD_NUMBER: _builtins.int
     CLUSTER_NAME_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     HEALTH_FIELD_NUMBER: _builtins.int
     REASONS_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
@@ -108,6 +109,8 @@ class ClusterStatusReply(_message.Message):
     TRASH_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
+    region: _builtins.str
+    """The region's name in its federation, or else a `node.region` other than the default."""
     health: _builtins.str
     """One of "healthy", "degraded" (serving, with reduced redundancy) or "unavailable"."""
     layout_epoch: _builtins.int
@@ -186,6 +189,7 @@ class ClusterStatusReply(_message.Message):
         *,
         cluster_id: _builtins.str = ...,
         cluster_name: _builtins.str = ...,
+        region: _builtins.str = ...,
         health: _builtins.str = ...,
         reasons: _abc.Iterable[_builtins.str] | None = ...,
         nodes: _abc.Iterable[Global___NodeInfo] | None = ...,
@@ -214,7 +218,7 @@ class ClusterStatusReply(_message.Message):
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "trash", b"trash", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "region_behind", b"region_behind", "regions", b"regions", "trash", b"trash", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "region", b"region", "region_behind", b"region_behind", "regions", b"regions", "trash", b"trash", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

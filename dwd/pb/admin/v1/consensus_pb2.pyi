@@ -1047,6 +1047,8 @@ class TellEpochReply(_message.Message):
     AUTHORITIES_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    CLUSTER_NAME_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     authorities: _builtins.bytes
     """All trusted CA certificates in PEM format, with the signing CA first. Empty if unknown."""
@@ -1054,6 +1056,10 @@ class TellEpochReply(_message.Message):
     """True if the node's copy of the control group is too old. Most calls then fail with meta.control_stale."""
     version: _builtins.str
     """The release of the daemon, such as 0.1.0."""
+    cluster_name: _builtins.str
+    """Empty if unknown."""
+    region: _builtins.str
+    """As in ClusterStatusReply."""
     def __init__(
         self,
         *,
@@ -1061,10 +1067,12 @@ class TellEpochReply(_message.Message):
         authorities: _builtins.bytes = ...,
         stale: _builtins.bool = ...,
         version: _builtins.str = ...,
+        cluster_name: _builtins.str = ...,
+        region: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authorities", b"authorities", "epoch", b"epoch", "stale", b"stale", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authorities", b"authorities", "cluster_name", b"cluster_name", "epoch", b"epoch", "region", b"region", "stale", b"stale", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

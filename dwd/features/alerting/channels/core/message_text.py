@@ -10,6 +10,7 @@ from types import MappingProxyType
 
 from dwd.base.escaping import escape_invisible
 from dwd.base.manual import help_command
+from dwd.base.store_names import format_store_name
 from dwd.base.units import counted, format_time
 from dwd.features.alerting.channels.core.notification import Action, AlertLine, Notification
 
@@ -41,9 +42,19 @@ def collapse_whitespace(text: str) -> str:
     return " ".join(text.split())
 
 
+def name_sender(notification: Notification) -> str:
+    return collapse_whitespace(format_store_name(notification.cluster, notification.region))
+
+
+def format_title(notification: Notification) -> str:
+    """Returns the title. That of a region begins with the sender, because regions often share a channel."""
+    title = collapse_whitespace(notification.title)
+    return f"{name_sender(notification)}: {title}" if notification.region else title
+
+
 def headline(notification: Notification) -> str:
     """Returns a line such as "[Critical] Node n2 is down" or "[Resolved] Node n2 is down"."""
-    title = collapse_whitespace(notification.title)
+    title = format_title(notification)
     if notification.action is Action.MESSAGE:
         return title
     states = {Action.ACKNOWLEDGE: "Acknowledged", Action.RESOLVE: "Resolved"}
@@ -87,7 +98,7 @@ def alert_lines(notification: Notification) -> list[str]:
 
 def format_origin(notification: Notification) -> str:
     """Returns the line that says which cluster sent the notification, and when."""
-    return f"dwd cluster {collapse_whitespace(notification.cluster)}, {format_time(notification.at_unix_ms)}"
+    return f"dwd cluster {name_sender(notification)}, {format_time(notification.at_unix_ms)}"
 
 
 def _format_alert_line(alert: AlertLine) -> str:

@@ -74,6 +74,8 @@ class Notification:
     by: str = ""
     """The person who acknowledged or resolved the incident, if any."""
     attachments: tuple[Attachment, ...] = ()
+    region: str = ""
+    """The region of the sending cluster, if it has a name."""
 
 
 @frozen(kw_only=False)

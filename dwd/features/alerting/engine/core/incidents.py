@@ -59,6 +59,7 @@ class AlertContext:
     """The built-in rules, without overrides."""
     channels: Sequence[Channel]
     maintenance: Sequence[Silence] = ()
+    region: str = ""
 
 
 def update_incidents(draft: Draft, config: AlertContext) -> Work[None]:
@@ -198,7 +199,7 @@ def _build_message(
 ) -> Notification:
     rule, key = config.rules[incident.group.rule], incident.dedup_key
     return outbox.build_notification(
-        members, rule, action, key=key, cluster=config.cluster, unix_ms=draft.unix_ms, by=by
+        members, rule, action, key=key, cluster=config.cluster, region=config.region, unix_ms=draft.unix_ms, by=by
     )
 
 
@@ -208,6 +209,7 @@ def _build_resolution(draft: Draft, config: AlertContext, incident: Incident) ->
         dedup_key=incident.dedup_key,
         delivery_id="",
         cluster=config.cluster,
+        region=config.region,
         title=incident.title,
         severity=incident.group.severity,
         at_unix_ms=draft.unix_ms,

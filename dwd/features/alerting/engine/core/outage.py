@@ -54,7 +54,13 @@ def begin_outage(rule: Rule, node: str, write_error: str, *, since_unix_ms: int,
 def build_outage_notification(outage: Outage, config: AlertContext, action: Action, unix_ms: int) -> Notification:
     key, alert = outbox.dedup_key(config.cluster_id, QUORUM_RULE), outage.alert
     notification = outbox.build_notification(
-        (alert,), config.rules[QUORUM_RULE], action, key=key, cluster=config.cluster, unix_ms=unix_ms
+        (alert,),
+        config.rules[QUORUM_RULE],
+        action,
+        key=key,
+        cluster=config.cluster,
+        region=config.region,
+        unix_ms=unix_ms,
     )
     return replace(notification, delivery_id=f"{key}-{alert.fired_unix_ms}")
 

@@ -272,7 +272,15 @@ def dedup_key(cluster_id: str, rule: str, number: int = 0) -> str:
 
 
 def build_notification(
-    alerts: Sequence[Alert], rule: Rule, action: Action, *, key: str, cluster: str, unix_ms: int, by: str = ""
+    alerts: Sequence[Alert],
+    rule: Rule,
+    action: Action,
+    *,
+    key: str,
+    cluster: str,
+    region: str,
+    unix_ms: int,
+    by: str = "",
 ) -> Notification:
     """Builds a notification with the first alert's title and command. The dispatcher fills in the delivery ID."""
     first, more = alerts[0], len(alerts) - 1
@@ -285,6 +293,7 @@ def build_notification(
         dedup_key=key,
         delivery_id="",
         cluster=cluster,
+        region=region,
         title=rule.summary_of(first.labels) + (f" (and {more:,} more)" if more else ""),
         severity=first.severity,
         at_unix_ms=unix_ms,

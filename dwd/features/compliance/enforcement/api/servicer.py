@@ -93,11 +93,11 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnrollTotp(self, request: pb.EnrollTotpRequest, context: Context) -> pb.TotpSecret:
         peer, view = peer_of(context), self._context.meta.view
         secret = await second_factors(self._context).begin(str(peer))
-        cluster, token = view.topology().cluster, view.api_token(peer.name)
+        token = view.api_token(peer.name)
         account = token.name if token else peer.name
         if federation := view.federation():  # some apps replace an entry that has the same name
             account += f"@{federation.own.name}"
-        uri = build_generator(secret).get_provisioning_uri(account, cluster.name if cluster else None)
+        uri = build_generator(secret).get_provisioning_uri(account, view.store_name())
         return pb.TotpSecret(secret=base64.b32encode(secret).decode(), uri=uri)
 
     async def ConfirmTotp(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:

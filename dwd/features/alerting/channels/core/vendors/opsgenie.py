@@ -16,7 +16,7 @@ from urllib.parse import quote
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
 from dwd.features.alerting.channels.core.exchange import Request, encode_json
-from dwd.features.alerting.channels.core.message_text import collapse_whitespace, fit_text
+from dwd.features.alerting.channels.core.message_text import fit_text, format_title, name_sender
 from dwd.features.alerting.channels.core.notification import Action, Notification
 
 ENDPOINT = "https://api.opsgenie.com"
@@ -75,13 +75,13 @@ def _build_alert(channel: Channel, notification: Notification) -> dict[str, obje
         description = f"Run: {notification.command}\n\n{description}"
     responders = [{"type": "team", "name": name} for name in genie.teams]
     return {
-        "message": fit_text(collapse_whitespace(notification.title), MESSAGE_MAX, _HTML),
+        "message": fit_text(format_title(notification), MESSAGE_MAX, _HTML),
         "alias": _make_alias(notification.dedup_key),
         "description": fit_text(description, DESCRIPTION_MAX, _HTML),
         "responders": responders + [{"type": "schedule", "name": name} for name in genie.schedules],
         "tags": list(tags)[:TAGS_MAX],
         "details": details,
-        "entity": fit_text(f"dwd cluster {collapse_whitespace(notification.cluster)}", ENTITY_MAX, _HTML),
+        "entity": fit_text(f"dwd cluster {name_sender(notification)}", ENTITY_MAX, _HTML),
         "source": "dwd",
         "priority": "P5" if notification.action is Action.MESSAGE else {**PRIORITIES, **genie.priorities}[severity],
     }

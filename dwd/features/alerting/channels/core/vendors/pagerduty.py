@@ -13,7 +13,7 @@ from dwd.base.units import format_instant
 from dwd.features.alerting.channels.core import message_text
 from dwd.features.alerting.channels.core.channel import Channel, Secrets
 from dwd.features.alerting.channels.core.exchange import Request, encode_json
-from dwd.features.alerting.channels.core.message_text import collapse_whitespace, fit_text
+from dwd.features.alerting.channels.core.message_text import fit_text, format_title, name_sender
 from dwd.features.alerting.channels.core.notification import Action, Notification
 
 ENDPOINT = "https://events.pagerduty.com"
@@ -50,8 +50,8 @@ def _build_payload(notification: Notification) -> dict[str, object]:
         "labels": {fit_text(name, NAME_MAX): fit_text(value, NAME_MAX) for name, value in labels},
     }
     return {
-        "summary": fit_text(collapse_whitespace(notification.title), SUMMARY_MAX),
-        "source": fit_text(f"dwd cluster {collapse_whitespace(notification.cluster)}", NAME_MAX),
+        "summary": fit_text(format_title(notification), SUMMARY_MAX),
+        "source": fit_text(f"dwd cluster {name_sender(notification)}", NAME_MAX),
         "timestamp": format_instant(notification.at_unix_ms),
         "custom_details": {name: value for name, value in details.items() if value},
     }

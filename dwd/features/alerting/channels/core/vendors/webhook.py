@@ -41,6 +41,7 @@ def _build_document(notification: Notification) -> dict[str, object]:
         "action": notification.action.value,
         "dedup_key": notification.dedup_key,
         "cluster": notification.cluster,
+        "region": notification.region,
         "time": format_instant(notification.at_unix_ms),
         "severity": notification.severity.name.lower(),
         "title": notification.title,
