@@ -86,6 +86,7 @@ GROUPS = {
     "oidc": ("dwctl.commands.objects.oidc", "Manage OpenID Connect providers: set, sign-on, list, delete."),
     "migrate": ("dwctl.commands.objects.migrate", "Move users, policies, buckets and objects from MinIO."),
     "keyring": ("dwctl.commands.net.keyring", "Manage encryption keys for data at rest."),
+    "certificate": ("dwctl.commands.net.certificate", "Serve S3 over TLS on all nodes: set, list."),
     "operator": ("dwctl.commands.api.operator", "Manage operators and their certificates."),
     "token": ("dwctl.commands.api.token", "Manage REST API tokens: create, list, show, revoke."),
     "security": (
@@ -142,6 +143,7 @@ HEADINGS = {
         "operator",
         "token",
         "keyring",
+        "certificate",
     ),
     "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "undo", "drill", "runbook", "what-if"),
     "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),

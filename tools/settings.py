@@ -48,6 +48,8 @@ def _section(setting: AnySetting) -> Iterator[str]:
     )
     if setting.per:
         yield f"* Override it for one {setting.per} with `--{setting.per}`."
+    if setting.is_in_node_file:
+        yield "* A value in a node's dwd.toml or environment overrides it there."
     if setting.since:
         yield f"* Needs a cluster that is finalized at {series_for_active_version(setting.since).name} or later."
     if not setting.portable:

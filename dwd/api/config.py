@@ -186,6 +186,11 @@ class S3(Section):
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Maximum length of a request header line."
     )
 
+    @property
+    def domains(self) -> tuple[str, ...]:
+        """All domains for virtual-hosted-style requests, the longest first."""
+        return tuple(sorted(filter(None, (self.domain, *self.other_domains)), key=len, reverse=True))
+
     @model_validator(mode="wrap")
     @classmethod
     def _enforce_configured_region(cls, values: object, validate: Callable[[object], S3]) -> S3:
@@ -264,7 +269,7 @@ class Rest(Section):
 class Console(Section):
     """The web console, at /ui on the admin listener. `dwctl console` prints a sign-in link."""
 
-    enabled: bool = Field(default=True, description="Whether this node serves the console.")
+    enabled: bool = Field(default=True, description="Whether the console is served.")
     users: bool = Field(
         default=False, description="Whether S3 users may sign in too. They see only their own objects and keys."
     )

@@ -1,7 +1,7 @@
 """Declares the storage system's own services, jobs and settings as a `Feature`, the type that plugins also use."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
+from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS, SETTINGS_CHECKS, SETTINGS_RISKS
 from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
 from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
@@ -56,5 +56,7 @@ BUILT_IN = Feature(
         CLUSTER_STATUS.add("dwd.api.admin.rpc.leaderless:explain_leaderless_groups"),
         NODE_STATUS.add("dwd.node.storage_report:add_storage"),
         NODE_STATUS.add("dwd.node.serving.cluster_settings:add_pending_restart"),
+        SETTINGS_CHECKS.add("dwd.node.serving.setting_checks:check_node_settings"),
+        SETTINGS_RISKS.add("dwd.node.serving.setting_checks:list_risks"),
     ),
 )

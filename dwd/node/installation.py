@@ -59,9 +59,11 @@ def s3_listener(running: RunningSettings) -> S3Listener:
     address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
     host = settings.s3.domain or str(address).rpartition(":")[0]
     return S3Listener(
-        scheme="https" if settings.tls.s3_certificate or settings.tls.s3_certificate_id else "http",
+        schemes=settings.tls.s3_schemes,
         host=host,
+        domains=settings.s3.domains,
         region=settings.s3.region,
+        any_region=settings.s3.any_region,
         public_url=settings.s3.public_url.removesuffix("/"),
         stored_chain=running.certificate.chain,
     )

@@ -123,9 +123,7 @@ def test_pages_about_keys_and_certificates_work_as_they_are_written(three: Machi
     Reader(three, "upgrade-by-hand").through("node list")  # it checks the settings of n2, and restarts it
     until("n2 is ready", lambda: "200" in three.run(PROBE_N2))
     page.through()
-    page = Reader(three, "serve-s3-over-tls")
-    three.configure("n1", page.settings)
-    page.through()
+    Reader(three, "serve-s3-over-tls").through()
     require_pictures(three)
 
 

@@ -130,13 +130,19 @@ class CertificateStatus:
 class S3Listener:
     """This node's S3 endpoint and signing region. The port is not here, because the control Raft group stores it."""
 
-    scheme: str
+    schemes: tuple[str, ...]
     host: str
+    domains: tuple[str, ...]
     region: str
+    any_region: bool
     public_url: str = ""
     """The configured URL at which clients reach S3, if there is one."""
     stored_chain: bytes = b""
     """The certificate chain in PEM, if the node serves one that the cluster stores."""
+
+    @property
+    def scheme(self) -> str:
+        return self.schemes[0]
 
 
 @frozen
@@ -151,6 +157,8 @@ class NodeSetting:
     """The value as `dwctl settings` writes it. It is empty if the setting belongs to the machine."""
     is_noticed: bool = False
     """Whether a client that works with one value can fail with another."""
+    is_regional: bool = False
+    """Whether clients depend on it, but each region has its own value."""
     is_own: bool = True
     """False if the node takes the cluster's value."""
     is_drift: bool = False

@@ -115,7 +115,7 @@ async def _share_settings(context: AdminContext, topology: Topology, joining: Jo
     if len(topology.nodes) > 1 or context.meta.version(CONTROL_GROUP) < gates.NODE_SETTINGS:
         return stored
     lacking = [row for row in rows if row.name not in stored and row.name not in joining.own_settings]
-    shared = {row.name: row.cluster_text for row in lacking if row.is_noticed and row.is_own}
+    shared = {row.name: row.cluster_text for row in lacking if row.is_own and (row.is_noticed or row.is_regional)}
     if shared:
         edits = tuple(SettingEdit(key=name, value=text) for name, text in shared.items())
         by, reason = f"node {topology.nodes[0].name}", "a second node joins, and must serve the same clients"

@@ -32,6 +32,8 @@ CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = Ex
 """Hooks that add reasons to `dwctl why cluster`."""
 SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()
 """Checks that raise to refuse a change of cluster settings."""
+SETTINGS_RISKS: ExtensionPoint[Callable[[AdminContext, Proposal], Iterable[str]]] = ExtensionPoint()
+"""Hooks that describe whom a change of cluster settings may lock out. dwctl then asks for confirmation."""
 NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
 """Predicates that return whether a settings rollback must skip the given setting."""
 REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()

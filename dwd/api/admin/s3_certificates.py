@@ -5,9 +5,12 @@ All regions receive a stored certificate, but each has its own setting.
 
 from __future__ import annotations
 
+from cryptography import x509
+
 from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.meta.replicated.records import RecordKind
+from dwd.meta.view import ControlView
 
 CERTIFICATE_ID = "tls.s3_certificate_id"
 
@@ -20,3 +23,9 @@ class S3Certificate:
 
 
 S3_CERTIFICATES = RecordKind(name="tls.s3_certificate", shape=S3Certificate, since=gates.NODE_SETTINGS)
+
+
+def find_certificate(view: ControlView, name: str) -> x509.Certificate | None:
+    """Returns the server's certificate of the chain with this ID."""
+    stored = S3_CERTIFICATES.find(view, name) if name else None
+    return x509.load_pem_x509_certificate(stored.chain.encode()) if stored else None

@@ -128,6 +128,8 @@ BUILT_IN_SERVICES = (
             "ListSettingVersions": READ,
             "PlanSettings": READ,
             "ChangeSettings": OPERATE,
+            "StoreTlsCertificate": ADMIN,
+            "ListTlsCertificates": READ,
             "TellSettingsInUse": Access(nodes=True, without_control=True),
         },
     ),

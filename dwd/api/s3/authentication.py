@@ -122,6 +122,10 @@ class Authenticator:
             signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
         )
 
+    def check_signing_region(self, head: RequestHead) -> None:
+        """Checks the form, time and region of a signature, but not its key. Raises as `authenticate` does."""
+        parse_credentials(head, now_seconds=self._clock.unix_ms() // 1_000, region=self._region)
+
     async def admit_anonymous(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
         """Runs the middleware's checks and returns an anonymous identity."""
         await self._middleware.check_before_auth(request)

@@ -25,6 +25,7 @@ from dwd.api.s3 import native_crc64, telemetry
 from dwd.api.s3.access_logs import AccessLogs, build_access_entry, describe_access
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
+from dwd.api.s3.connection_trial import TRIAL_HEADER, answer_trial
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_website_head
 from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.query_headers import with_query_headers
@@ -330,9 +331,12 @@ class S3Server:
             return await self._serve_minio_endpoint(target, headers, body, record)
         site = parse_website_head(record.method, target, headers, self._options.website_domain)
         head = site or normalize_head(self._objects, parse_head(record.method, target, headers, self._options.domains))
+        if TRIAL_HEADER in headers:
+            record.operation = ENDPOINT_OPERATION
+            self._authenticator.check_signing_region(head)
+            return answer_trial(head)
         record.bucket, record.key = head.bucket[:64], head.key
-        if head.pairs:
-            head = with_query_headers(head)
+        head = with_query_headers(head) if head.pairs else head
         operation = route(head) if site is None or head.method == "OPTIONS" else Operation.WEBSITE
         record.head, record.operation = head, operation.value
         if operation is Operation.STS and (ticket := self.requests.admitted.get(record.request_id)) and ticket.turn:

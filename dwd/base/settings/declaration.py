@@ -81,6 +81,8 @@ class Setting(Generic[T]):
     """A rule that describes a value's irreversible effects. The operator must confirm them before the change."""
     portable: bool = True
     """Whether the cluster-level value is meaningful in another cluster, and so is included in backups."""
+    is_in_node_file: bool = False
+    """Whether dwd.toml has a key of this name, which overrides the cluster's value on that node."""
     since: int = 0
     """The gate (`dwd.base.gates`) of the release that added the setting, or 0 if the previous release has it.
 

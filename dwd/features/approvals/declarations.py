@@ -47,6 +47,7 @@ Alerts/AcknowledgeAlerts Alerts/EndSilence Alerts/ResolveAlerts Alerts/RetryDeli
 Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Backups/FlushBackupPolicy
 Browsing/DeleteListedObject Browsing/RestoreObjectVersion Browsing/UnshareObject BucketAccess/SetNewBuckets
 BucketConfiguration/SetBucketPolicy Bulk/CompleteUpload Bulk/OpenUpload Bulk/PutPart Compliance/AddGrant
+ClusterSettings/StoreTlsCertificate
 Compliance/AssignKey Compliance/CloseBreakGlass Compliance/ConfirmTotp Compliance/EnrollTotp Compliance/OpenBreakGlass
 Compliance/ReviewBreakGlass Compliance/RevokeGrant Compliance/RunSelfTests Conflicts/ResolveConflict
 Conflicts/SetConflictStrategy Consensus/ApplyRecovery Consensus/ChangeMembers Consensus/CompactGroup

@@ -5,15 +5,12 @@ The `startup` module imports this module only once compliance is in use.
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import ssl
 from functools import partial
-from pathlib import Path
 
 from dwd.api.config import S3
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.user_files import read_keys
 from dwd.features.audit.recording.context import AuditContext
@@ -33,12 +30,9 @@ from dwd.features.compliance.enforcement.worker import ComplianceWorker
 from dwd.features.compliance.reports.wiring import grant_store, second_factors
 from dwd.features.compliance.usage import always_accepts_v2, key_ages
 from dwd.features.context import FeatureContext, per_node
-from dwd.meta.core.control.rows import NodeAddresses
+from dwd.features.s3_address import wait_for_s3_address
 from dwd.objects.credentials import ControlCredentials
-from dwd.runtime.config.sections import Listen, Tls
-from dwd.runtime.config.values import Address
-
-LISTEN_SECONDS, POLL_SECONDS = 15.0, 0.05
+from dwd.runtime.config.sections import Tls
 
 
 @frozen
@@ -54,7 +48,7 @@ class ComplianceContext:
 
 @per_node
 def compliance_context(context: FeatureContext) -> ComplianceContext:
-    meta, clock, certificate = context.meta, context.clock, context.get(Tls).s3_certificate
+    meta, clock = context.meta, context.clock
     access, sessions = grant_store(context), Sessions(meta=meta, clock=clock, factors=second_factors(context))
     safeguards = Safeguards(dr_context(context), access)
     watch = SettingsWatch(
@@ -66,7 +60,7 @@ def compliance_context(context: FeatureContext) -> ComplianceContext:
         repairs=settings_repairs(context),
         own_violations=partial(own_violations, key_ages(context), signature_v2=always_accepts_v2(context)),
     )
-    pin = partial(_read_fingerprint, certificate) if certificate else None
+    pin = partial(_read_fingerprint, context)
     canary = SelfTestClient(
         middleware=context.middleware,
         access=access,
@@ -89,24 +83,14 @@ def compliance_context(context: FeatureContext) -> ComplianceContext:
     )
 
 
-async def wait_for_s3_address(context: FeatureContext) -> str:
-    """Waits for this node's S3 listener, which opens after the admin API. Raises Unavailable."""
-    deadline = context.clock.monotonic() + LISTEN_SECONDS
-    while NodeAddresses not in context.components:
-        if context.clock.monotonic() >= deadline:
-            raise Unavailable("compliance.no_door", "this node is not serving S3 yet", hint="retry in a few seconds")
-        await asyncio.sleep(POLL_SECONDS)
-    listen, port = context.get(Listen).s3, int(context.get(NodeAddresses).s3.rpartition(":")[2])
-    loopback = "::1" if ":" in listen.host else "127.0.0.1"
-    return str(Address(host=loopback if listen.is_wildcard else listen.host, port=port))
-
-
-def _read_fingerprint(chain: Path) -> bytes:
-    """Returns the SHA-256 of the first certificate in a PEM file.
+def _read_fingerprint(context: FeatureContext) -> bytes:
+    """Returns the SHA-256 of the certificate that S3 serves, or nothing without TLS.
 
     The self-test client recognizes the server by this fingerprint, and does not check the certificate's host names.
     """
-    text = read_keys(chain).decode()
+    file = context.get(Tls).s3_certificate
+    if not (text := (read_keys(file) if file else context.s3().stored_chain).decode()):
+        return b""
     begin = text.index(ssl.PEM_HEADER)
     first = text[begin : text.index(ssl.PEM_FOOTER, begin)] + ssl.PEM_FOOTER
     return hashlib.sha256(ssl.PEM_cert_to_DER_cert(first)).digest()

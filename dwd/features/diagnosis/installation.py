@@ -41,6 +41,8 @@ class Examiner:
 
     installation: Installation
     probes: Probes = field(default_factory=Probes)
+    get_stored_chain: Callable[[], bytes] = bytes
+    """Returns the cluster's certificate chain, if S3 serves it."""
 
     async def examine(self, clock: Clock) -> Machine:
         """Runs all probes concurrently, for at most LOOK_SECONDS. Disk errors go into the result. Raises DwError."""
@@ -87,6 +89,9 @@ class Examiner:
             return Disk(path=str(path), error=error.message)
 
     async def _probe_listener(self, listener: Listener) -> Listener:
+        if listener.name == "s3" and (chain := self.get_stored_chain()):
+            life = get_validity_period(load_certificate(chain))
+            return replace(listener, encrypted=True, begins_unix_ms=life.begins_unix_ms, ends_unix_ms=life.ends_unix_ms)
         if not listener.certificate:
             return listener
         path = Path(listener.certificate)
@@ -101,7 +106,7 @@ class Examiner:
 
 @per_node
 def examiner(context: FeatureContext) -> Examiner:
-    return Examiner(context.get(Installation))
+    return Examiner(context.get(Installation), get_stored_chain=lambda: context.s3().stored_chain)
 
 
 def _measure_shards(root: Path) -> int:

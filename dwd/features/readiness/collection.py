@@ -8,12 +8,13 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
 from pydantic import BaseModel
 
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.context import AdminContext, NodeSetting
 from dwd.api.admin.kinds.declaration import Kind, Replication, load_kinds
 from dwd.api.admin.operators import get_operator_state, list_operators
 from dwd.api.admin.rpc.status import cluster_status
@@ -27,6 +28,7 @@ from dwd.features.backup.catalogue.entries import POLICY_KIND
 from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.features.context import FeatureContext
 from dwd.features.readiness import protection
+from dwd.features.readiness.connections import try_connections
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.meta.core.control.queries import Topology
@@ -35,6 +37,7 @@ from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.failover.core.facts import Weakness
 from dwd.regions.failover.core.inventory import (
     BACKED_UP,
+    CONNECTIONS,
     DEFAULTS,
     NO_FACTOR,
     NOTIFICATIONS,
@@ -65,7 +68,8 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
         if kind.replication is Replication.NONE and kind.name not in _COMPARED_SEPARATELY
     ]
     sections = {kind.name: await _digest_entries(context, kind) for kind in regional if kind.handler}
-    sections |= _read_settings(context.meta.view.topology())
+    sections |= _read_settings(context.meta.view.topology(), node_settings := list(context.settings()))
+    sections[CONNECTIONS] = await try_connections(context)
     sections[NOTIFICATIONS] = await _digest_notifications(context)
     sections[SECOND_FACTORS] = await collect_second_factors(context)
     sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
@@ -85,6 +89,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
         free_bytes=status.usable_capacity.free_bytes,
         is_unavailable=status.health == "unavailable",
         weaknesses=weaknesses[: protection.WEAKNESSES_MAX],
+        noticed_settings=tuple(row.name for row in node_settings if row.is_noticed),
     )
 
 
@@ -112,13 +117,15 @@ def digest_entry(entry: Any) -> str:
     return _hash_document(json.dumps(document, sort_keys=True).encode())
 
 
-def _read_settings(topology: Topology) -> dict[str, dict[str, str]]:
+def _read_settings(topology: Topology, node_settings: Iterable[NodeSetting]) -> dict[str, dict[str, str]]:
+    """Returns the stored values and the defaults. For node settings, it takes the values that this node uses."""
     portable = {name: setting for name, setting in CATALOGUE.items() if setting.portable}
     chosen = {}
     for row in topology.settings:
         name, scope = split_key(row.name)
         if name in portable and row.value and scope.level in {Level.CLUSTER, Level.BUCKET}:
             chosen[row.name] = portable[name].format_stored(row.value)
+    chosen |= {row.name: row.cluster_text for row in node_settings if row.name in portable}
     defaults = {
         name: setting.kind.show(next(layer.value for layer in setting.layers(topology) if not layer.key))
         for name, setting in portable.items()

@@ -48,6 +48,13 @@ def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> s
     return context
 
 
+def new_unverified_context() -> ssl.SSLContext:
+    """Returns a context that accepts any certificate. It is for examining this node's listeners, without secrets."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - it reaches nobody else
+    return context
+
+
 def load_chain_and_key(context: ssl.SSLContext, chain: bytes, key: bytes) -> None:
     """Gives the context a certificate chain and its key, both in PEM. Raises ssl.SSLError, OSError."""
     with _open_memory_file(chain) as chain_path, _open_memory_file(key) as key_path:
@@ -56,8 +63,7 @@ def load_chain_and_key(context: ssl.SSLContext, chain: bytes, key: bytes) -> Non
 
 def accepts_cipher_suites(server: ssl.SSLContext, suites: str) -> bool:
     """Returns whether the server accepts a TLS 1.2 client that offers these suites, using an in-memory handshake."""
-    offering = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    offering.check_hostname, offering.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - it reaches nobody
+    offering = new_unverified_context()
     offering.maximum_version = ssl.TLSVersion.TLSv1_2
     offering.set_ciphers(suites)
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()

@@ -71,10 +71,17 @@ class FieldKind(Kind[Any]):
 
 def _declare(name: str) -> AnySetting:
     section, _, key = name.partition(".")
-    kind = FieldKind(section=section, key=key)
-    when = "Nodes apply a change at once." if SCOPES[name].is_live else "A node applies a change when it restarts."
-    affects = f"{kind.field.description} {when}"
-    return Setting(name=name, kind=kind, default=kind.field.default, affects=affects, since=gates.NODE_SETTINGS)
+    kind, scope = FieldKind(section=section, key=key), SCOPES[name]
+    when = "Nodes apply a change at once." if scope.is_live else "A node applies a change when it restarts."
+    return Setting(
+        name=name,
+        kind=kind,
+        default=kind.field.default,
+        affects=f"{kind.field.description} {when}",
+        portable=not scope.is_regional,
+        since=gates.NODE_SETTINGS,
+        is_in_node_file=True,
+    )
 
 
 NODE_SETTINGS = {name: _declare(name) for name, scope in SCOPES.items() if scope.is_cluster}

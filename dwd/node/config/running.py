@@ -94,6 +94,7 @@ class RunningSettings:
                 row,
                 cluster_text=setting.kind.store(get_value(self.current, name)),
                 is_noticed=SCOPES[name].is_noticed,
+                is_regional=SCOPES[name].is_regional,
                 is_own=is_drift or is_given(self.own, name),
                 is_drift=is_drift,
                 is_pending=name in pending,

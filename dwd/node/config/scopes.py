@@ -22,6 +22,8 @@ class SettingScope:
     """Whether a client that works with one value can fail with another."""
     is_live: bool = False
     """Whether a running node applies a change. Otherwise it needs a restart."""
+    is_regional: bool = False
+    """Whether clients depend on it, but each region has its own value. It is then neither compared nor restored."""
 
 
 _MACHINE = {
@@ -37,7 +39,7 @@ _MACHINE = {
     "s3": "default_profile requests_max start_wait_seconds",
     "gateway": "workers worker_bytes_max worker_silence_seconds",
     "rest": "proxy_protocol tls_proxy published_on_loopback public_bucket_metrics requests_max",
-    "console": "enabled url",
+    "console": "url",
     "postgres": "enabled listen proxy_protocol tls_proxy connections_max",
     "raft": "slow_sync_ms open_databases shard_processes_max snapshot_bytes_per_second log_bytes_max",
     "blocks": "device_processes metadata_copy reserve_percent volume_bytes",
@@ -54,7 +56,7 @@ _MACHINE = {
 }
 _CLUSTER = {
     "identity": "certificate_minutes operator_certificate_minutes",
-    "s3": "trusted_proxies proxy_protocol inline_bytes_max bundled_bytes_max bucket_log_seconds",
+    "s3": "inline_bytes_max bundled_bytes_max bucket_log_seconds",
     "rest": "requests_per_second burst",
     "console": "idle_minutes",
     "postgres": "idle_minutes",
@@ -66,11 +68,13 @@ _CLUSTER = {
     "gc": "deletes_per_second orphan_grace_seconds",
     "limits": "queue_seconds client_idle_seconds stalled_bytes_per_second head_seconds",
 }
-_CLUSTER_LIVE = {"s3": "public_url", "tls": "s3_certificate_id"}
-"""Each region may have its own URL and certificate. The readiness trial finds out whether clients can use them."""
+_REGIONAL = {"s3": "trusted_proxies proxy_protocol"}
+_REGIONAL_LIVE = {"s3": "public_url"}
+_CLUSTER_LIVE = {"tls": "s3_certificate_id"}
+"""A standby may have another certificate. The readiness trial finds out whether clients can use it."""
 _NOTICED = {
     "s3": "region signature_v2 header_line_bytes_max requests_per_second burst",
-    "console": "users",
+    "console": "enabled users",
     "postgres": "infer_parameter_types",
 }
 _NOTICED_LIVE = {
@@ -97,6 +101,8 @@ SCOPES = _declare(
     (_MACHINE, SettingScope(is_cluster=False)),
     (_CLUSTER, SettingScope(is_cluster=True)),
     (_CLUSTER_LIVE, SettingScope(is_cluster=True, is_live=True)),
+    (_REGIONAL, SettingScope(is_cluster=True, is_regional=True)),
+    (_REGIONAL_LIVE, SettingScope(is_cluster=True, is_live=True, is_regional=True)),
     (_NOTICED, SettingScope(is_cluster=True, is_noticed=True)),
     (_NOTICED_LIVE, SettingScope(is_cluster=True, is_noticed=True, is_live=True)),
 )

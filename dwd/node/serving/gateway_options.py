@@ -49,7 +49,7 @@ def gateway_options(
         any_region=settings.s3.any_region,
         public_metrics=settings.s3.public_metrics,
         start_wait_seconds=settings.s3.start_wait_seconds,
-        domains=tuple(sorted(filter(None, (settings.s3.domain, *settings.s3.other_domains)), key=len, reverse=True)),
+        domains=settings.s3.domains,
         website_domain=settings.s3.website_domain,
         proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,
         tls=tls.context if tls else _load_stored_certificate(settings, stored),

@@ -168,6 +168,17 @@ class Tls(Section):
         default=None, description="Private key for postgres_certificate. Make it readable only by dwd."
     )
 
+    @property
+    def s3_has_certificate(self) -> bool:
+        return bool(self.s3_certificate or self.s3_certificate_id)
+
+    @property
+    def s3_schemes(self) -> tuple[str, ...]:
+        """The schemes that S3 serves, the preferred one first."""
+        if not self.s3_has_certificate:
+            return ("http",)
+        return ("https", "http") if self.s3_plain_too else ("https",)
+
 
 class Crypto(Section):
     """Cryptography of this process. `dwctl compliance crypto` shows the current status."""

@@ -129,6 +129,7 @@ INSTEAD = (
             "SignInLink.role": "admin",
         },
     ),
+    Line("certificate set o.pem o.key"),
     Line("context find 10.0.0.7:7400"),
     Line("context trust a.pem"),
     Line(f"device show {ID}"),

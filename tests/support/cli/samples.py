@@ -69,6 +69,7 @@ GIVEN: dict[str, Any] = {
     "RunbookInfo.problems": [],
     "SettingValue.scope": "",
     "SettingsChange.dangers": [],
+    "SettingsChange.risks": [],
     **dict.fromkeys(("ShowAccessReply.policy", "AccessKey.policy", "IamPolicy.document"), '{"Statement": []}'),
     "StopDrillsReply.injected": [],
 }

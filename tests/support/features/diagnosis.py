@@ -207,6 +207,7 @@ FIRING = [
     ("upgrade-left", "warning", "it has stopped", sound(upgrade=Upgrade(summary="it has stopped", halted=True))),
     ("upgrade-left", "advice", "not finalised", sound(upgrade=Upgrade(summary="not finalised", unfinalized=True))),
     ("settings-differ", "warning", "true on n2", second("machines", settings={"raft.lease_reads": "true"})),
+    ("settings-drift", "warning", "overrides s3.domain", second("machines", drift=("s3.domain",))),
     ("debug-log", "advice", "n2", second("machines", settings={"telemetry.log_level": "debug"})),
     ("no-leader", "critical", "5 of 5 voters are reachable", voters(*NAMES, has_leader=False)),
     (

@@ -15,12 +15,12 @@ _FROM = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
 _UNTIL = dt.datetime(2100, 1, 1, tzinfo=dt.UTC)
 
 
-def self_signed(directory: Path) -> tuple[Path, Path]:
-    """(certificate, key) as PEM files."""
+def self_signed(directory: Path, *names: str, until: dt.datetime = _UNTIL) -> tuple[Path, Path]:
+    """Returns the certificate and its key as PEM files. It is also valid for `names`."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "127.0.0.1")])
     # pgBackRest compares addresses as names.
-    hosts = [x509.DNSName("127.0.0.1"), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
+    hosts = [*map(x509.DNSName, ("127.0.0.1", *names)), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
     certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
@@ -28,7 +28,7 @@ def self_signed(directory: Path) -> tuple[Path, Path]:
         .public_key(key.public_key())
         .serial_number(1)
         .not_valid_before(_FROM)
-        .not_valid_after(_UNTIL)
+        .not_valid_after(until)
         .add_extension(x509.SubjectAlternativeName(hosts), critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .sign(key, hashes.SHA256())

@@ -30,7 +30,7 @@ from tests.support.cli.scripted_node import Node, Ran
 Dwctl = Callable[..., Ran]
 
 READ = """
-    access of; access who; bucket compare; heal damaged; ldap show;
+    access of; access who; bucket compare; certificate list; heal damaged; ldap show;
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
     role show; failover readiness; diff; export; approval list; approval show;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
@@ -106,7 +106,7 @@ ADD_OR_TUNE = """
 """Verbs that make something, or set what the same verb sets back: nothing stored, nobody's access is lost by them."""
 
 
-TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply", "bucket resolve"}
+TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply", "bucket resolve", "certificate set"}
 SAMPLES = {
     ("undo", "since"): "1h",
     ("compliance disable", "framework"): "hipaa",

@@ -34,8 +34,8 @@ def change_settings(
 ) -> None:
     """Applies a settings change. Raises DwError.
 
-    Asks for confirmation if `question` is given, or if the cluster reports effects that a rollback cannot undo. After a
-    confirmation, the change is rejected if the settings have changed since the plan was shown.
+    Asks for confirmation if `question` is given, or if the cluster reports effects that a rollback cannot undo, or
+    that may lock out clients. After a confirmation, the change is rejected if the settings have changed since.
     """
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:
@@ -46,7 +46,7 @@ def change_settings(
         )
         sink.print_result(as_document(plan), "\n".join((*_describe_plan(plan), last)))
         return
-    asks = bool(question or plan.dangers)
+    asks = bool(question or plan.dangers or plan.risks)
     if asks:
         sink.note("\n".join(_describe_plan(plan)))
         confirm(question or "Continue?", yes=yes)
@@ -79,6 +79,7 @@ def _describe_plan(plan: settings_pb2.SettingsChange) -> Iterator[str]:
             f"{effect.after} ({effect.after_source})"
         )
     yield from plan.notes
+    yield from plan.risks
     yield from (f"{danger} A rollback cannot undo this." for danger in plan.dangers)
 
 

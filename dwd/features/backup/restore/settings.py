@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
+from dwd.api.plugins.registry import CATALOGUE
 from dwd.base import gates
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.bucket_owners import OWNER_GRANT, OWNERS, encode_owners, list_former_owners
@@ -411,9 +412,12 @@ class Settings:
     def _filter_restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
         """Yields the settings, except those that would disable a compliance framework.
 
-        A recovery drill enables no framework either, because the framework would reject the drill's own requests.
+        A recovery drill enables no framework either, because the framework would reject the drill's own requests. For
+        the same reason, it keeps its own node settings.
         """
         for name, value in settings:
+            if self._spec.drill and name in CATALOGUE and CATALOGUE[name].is_in_node_file:
+                continue
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
 

@@ -64,11 +64,11 @@ class Persona(Enum):
 
 @frozen
 class S3Endpoint:
-    """This node's S3 listener. `pin` returns the SHA-256 of its certificate, and is None without TLS."""
+    """This node's S3 listener. `pin` returns the SHA-256 of its certificate, or nothing without TLS."""
 
     address: Callable[[], Awaitable[str]]
     region: str
-    pin: Callable[[], bytes] | None
+    pin: Callable[[], bytes]
 
 
 @frozen
@@ -138,8 +138,9 @@ class SelfTestClient:
     ) -> Answer:
         """Sends a request over the network. Raises Unavailable if the listener is unreachable or fails."""
         endpoint, address, now = self.endpoint, await self.endpoint.address(), self._clock.unix_ms() // 1_000
-        if not (plain or endpoint.pin):
-            hint = "configure a certificate under [tls] on every node"
+        pin = endpoint.pin()
+        if not (plain or pin):
+            hint = "run `dwctl certificate set`"
             raise Unavailable(
                 "compliance.no_tls", "S3 has no TLS, so all requests are rejected before this check", hint=hint
             )
@@ -160,13 +161,13 @@ class SelfTestClient:
                         URL(signed.url, encoded=True),
                         headers={**signed.headers, HEADER: mark},
                         data=signed.document or None,
-                        ssl=aiohttp.Fingerprint(endpoint.pin()) if endpoint.pin and not plain else True,
+                        ssl=aiohttp.Fingerprint(pin) if pin and not plain else True,
                         allow_redirects=False,
                     ) as response,
                 ):
                     status = response.status
             except (aiohttp.ClientError, OSError) as error:
-                if plain and endpoint.pin and not seen and _is_hung_up(error):
+                if plain and pin and not seen and _is_hung_up(error):
                     return Answer(code=REFUSAL + CheckId.TLS, admitted=False)  # the listener speaks TLS only
                 raise Unavailable("compliance.no_door", "the self-test cannot reach S3 on its own node") from error
         if status >= 500 or status == 307:

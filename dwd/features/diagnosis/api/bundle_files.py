@@ -17,7 +17,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import MIB
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.links import choose_peers_to_probe, diagnosis_stub_for, name_of, ping
-from dwd.features.diagnosis.core.checks.nodes import SETTINGS
+from dwd.features.diagnosis.core.checks.nodes import LOG_LEVEL
 from dwd.features.diagnosis.core.machine import BulkFallback
 from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
 from dwd.features.diagnosis.points import MACHINE_FACTS
@@ -61,13 +61,15 @@ async def _dump_machine(context: FeatureContext) -> bytes:
         asyncio.gather(*(_ping_and_get_error(context, row) for row in peers)),
         _list_bulk_fallbacks(context),
     )
-    settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
+    rows, topology = list(context.settings()), context.meta.view.topology_or_none()
+    settings = {row.name: row.value for row in rows if row.cluster_text or row.name == LOG_LEVEL}
+    drift = tuple(row.name for row in rows if row.is_drift and topology and topology.setting(row.name))
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
     detours = {
         name_of(context, node): "" if route.via is None else name_of(context, route.via)
         for node, route in context.routes.detours().items()
     }
-    machine = replace(machine, metadata_bytes=metadata_bytes)
+    machine = replace(machine, metadata_bytes=metadata_bytes, drift=drift)
     for add in await MACHINE_FACTS.load_active(context):
         machine = add(context, machine)
     return to_json(

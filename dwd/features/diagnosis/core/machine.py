@@ -75,7 +75,9 @@ class Machine:
     disks: tuple[Disk, ...] = ()
     listeners: tuple[Listener, ...] = ()
     settings: Mapping[str, str] = field(default_factory=dict)
-    """The dwd.toml settings that the checks use, by `section.key`."""
+    """The log level, and the node's values of the settings that belong to the cluster, by `section.key`."""
+    drift: tuple[str, ...] = ()
+    """The settings for which the node overrides a value that the cluster stores."""
     unreached: Mapping[str, str] = field(default_factory=dict)
     """The error for each peer that this node could not reach."""
     detours: Mapping[str, str] = field(default_factory=dict)

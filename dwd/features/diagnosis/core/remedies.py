@@ -59,7 +59,7 @@ _BY_CODE = {
 _BY_MESSAGE = {
     "Request has expired": Remedy("Create a new link.", "dwctl object share {bucket} KEY"),
     "Request is not yet valid": _CLOCK,
-    "is wrong; expecting": Remedy("Set the expected region in the client, or set s3.any_region in dwd.toml."),
+    "is wrong; expecting": Remedy("Set the expected region in the client, or the cluster setting s3.any_region."),
 }
 """The remedies for causes that share an error code, by a part of the message that AWS defines for them."""
 

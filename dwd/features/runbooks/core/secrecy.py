@@ -12,7 +12,9 @@ from typing import Any
 
 from dwd.base.errors import InvalidArgument
 
-SECRET_FIELDS = frozenset({"identity", "secret", "client_secret", "secret_key", "secret_url", "session_token", "token"})
+SECRET_FIELDS = frozenset(
+    {"identity", "private_key", "secret", "client_secret", "secret_key", "secret_url", "session_token", "token"}
+)
 """The fields that hold secrets in admin API requests and responses."""
 _MARK = "<secret "
 

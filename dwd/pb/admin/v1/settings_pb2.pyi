@@ -486,6 +486,7 @@ class SettingsChange(_message.Message):
     DANGERS_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     PENDING_FIELD_NUMBER: _builtins.int
+    RISKS_FIELD_NUMBER: _builtins.int
     base_version: _builtins.int
     """The version that the change was validated against."""
     version: _builtins.int
@@ -508,6 +509,10 @@ class SettingsChange(_message.Message):
     def pending(self) -> _containers.RepeatedCompositeFieldContainer[Global___SettingOnNode]:
         """The nodes that did not confirm the new values."""
 
+    @_builtins.property
+    def risks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The kinds of clients that the change may lock out."""
+
     def __init__(
         self,
         *,
@@ -519,14 +524,132 @@ class SettingsChange(_message.Message):
         dangers: _abc.Iterable[_builtins.str] | None = ...,
         nodes: _builtins.int = ...,
         pending: _abc.Iterable[Global___SettingOnNode] | None = ...,
+        risks: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_version", b"base_version", "changes", b"changes", "dangers", b"dangers", "effects", b"effects", "nodes", b"nodes", "notes", b"notes", "pending", b"pending", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base_version", b"base_version", "changes", b"changes", "dangers", b"dangers", "effects", b"effects", "nodes", b"nodes", "notes", b"notes", "pending", b"pending", "risks", b"risks", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SettingsChange: _TypeAlias = SettingsChange  # noqa: Y015
+
+@_typing.final
+class StoreTlsCertificateRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHAIN_FIELD_NUMBER: _builtins.int
+    PRIVATE_KEY_FIELD_NUMBER: _builtins.int
+    chain: _builtins.str
+    """The certificate chain in PEM, with the server's certificate first."""
+    private_key: _builtins.str
+    """The private key in PEM, without a password."""
+    def __init__(
+        self,
+        *,
+        chain: _builtins.str = ...,
+        private_key: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "private_key", b"private_key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoreTlsCertificateRequest: _TypeAlias = StoreTlsCertificateRequest  # noqa: Y015
+
+@_typing.final
+class StoredS3Certificate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    WISHES_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    @_builtins.property
+    def wishes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SettingWish]:
+        """The settings that serve the certificate, and keep plain HTTP if it is served now."""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        wishes: _abc.Iterable[Global___SettingWish] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "wishes", b"wishes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredS3Certificate: _TypeAlias = StoredS3Certificate  # noqa: Y015
+
+@_typing.final
+class ListTlsCertificatesRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTlsCertificatesRequest: _TypeAlias = ListTlsCertificatesRequest  # noqa: Y015
+
+@_typing.final
+class ListTlsCertificatesReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CERTIFICATES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def certificates(self) -> _containers.RepeatedCompositeFieldContainer[Global___S3CertificateInfo]: ...
+    def __init__(
+        self,
+        *,
+        certificates: _abc.Iterable[Global___S3CertificateInfo] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["certificates", b"certificates"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTlsCertificatesReply: _TypeAlias = ListTlsCertificatesReply  # noqa: Y015
+
+@_typing.final
+class S3CertificateInfo(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    NAMES_FIELD_NUMBER: _builtins.int
+    ENDS_UNIX_MS_FIELD_NUMBER: _builtins.int
+    IN_USE_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    ends_unix_ms: _builtins.int
+    """When it expires."""
+    in_use: _builtins.bool
+    """True if the setting tls.s3_certificate_id names it."""
+    @_builtins.property
+    def names(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The host names and addresses that it is valid for."""
+
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        names: _abc.Iterable[_builtins.str] | None = ...,
+        ends_unix_ms: _builtins.int = ...,
+        in_use: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ends_unix_ms", b"ends_unix_ms", "id", b"id", "in_use", b"in_use", "names", b"names"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___S3CertificateInfo: _TypeAlias = S3CertificateInfo  # noqa: Y015
 
 @_typing.final
 class SettingsInUseRequest(_message.Message):

@@ -60,6 +60,16 @@ class ClusterSettingsStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChangeRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChange.FromString,
                 _registered_method=True)
+        self.StoreTlsCertificate = channel.unary_unary(
+                '/dwd.admin.v1.ClusterSettings/StoreTlsCertificate',
+                request_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.StoreTlsCertificateRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.StoredS3Certificate.FromString,
+                _registered_method=True)
+        self.ListTlsCertificates = channel.unary_unary(
+                '/dwd.admin.v1.ClusterSettings/ListTlsCertificates',
+                request_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesReply.FromString,
+                _registered_method=True)
         self.TellSettingsInUse = channel.unary_unary(
                 '/dwd.admin.v1.ClusterSettings/TellSettingsInUse',
                 request_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsInUseRequest.SerializeToString,
@@ -107,6 +117,21 @@ class ClusterSettingsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def StoreTlsCertificate(self, request, context):
+        """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
+        Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListTlsCertificates(self, request, context):
+        """Lists the stored certificates for S3.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def TellSettingsInUse(self, request, context):
         """Returns the values that this node uses. Nodes call this method on each other.
         """
@@ -141,6 +166,16 @@ def add_ClusterSettingsServicer_to_server(servicer, server):
                     servicer.ChangeSettings,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChangeRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChange.SerializeToString,
+            ),
+            'StoreTlsCertificate': grpc.unary_unary_rpc_method_handler(
+                    servicer.StoreTlsCertificate,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.StoreTlsCertificateRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.StoredS3Certificate.SerializeToString,
+            ),
+            'ListTlsCertificates': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTlsCertificates,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesReply.SerializeToString,
             ),
             'TellSettingsInUse': grpc.unary_unary_rpc_method_handler(
                     servicer.TellSettingsInUse,
@@ -284,6 +319,60 @@ class ClusterSettings:
             '/dwd.admin.v1.ClusterSettings/ChangeSettings',
             dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChangeRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_settings__pb2.SettingsChange.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StoreTlsCertificate(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.ClusterSettings/StoreTlsCertificate',
+            dwd_dot_admin_dot_v1_dot_settings__pb2.StoreTlsCertificateRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_settings__pb2.StoredS3Certificate.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTlsCertificates(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.ClusterSettings/ListTlsCertificates',
+            dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_settings__pb2.ListTlsCertificatesReply.FromString,
             options,
             channel_credentials,
             insecure,

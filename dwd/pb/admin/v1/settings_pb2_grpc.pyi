@@ -48,6 +48,12 @@ class ClusterSettingsStub:
     """Changes settings atomically. Errors: NotFound, InvalidArgument (a value is invalid, has no effect, or contradicts
     another), Conflict (concurrent change).
     """
+    StoreTlsCertificate: _grpc.UnaryUnaryMultiCallable[_settings_pb2.StoreTlsCertificateRequest, _settings_pb2.StoredS3Certificate]
+    """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
+    Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+    """
+    ListTlsCertificates: _grpc.UnaryUnaryMultiCallable[_settings_pb2.ListTlsCertificatesRequest, _settings_pb2.ListTlsCertificatesReply]
+    """Lists the stored certificates for S3."""
     TellSettingsInUse: _grpc.UnaryUnaryMultiCallable[_settings_pb2.SettingsInUseRequest, _settings_pb2.SettingsInUse]
     """Returns the values that this node uses. Nodes call this method on each other."""
 
@@ -68,6 +74,12 @@ class ClusterSettingsAsyncStub(ClusterSettingsStub):
     """Changes settings atomically. Errors: NotFound, InvalidArgument (a value is invalid, has no effect, or contradicts
     another), Conflict (concurrent change).
     """
+    StoreTlsCertificate: _aio.UnaryUnaryMultiCallable[_settings_pb2.StoreTlsCertificateRequest, _settings_pb2.StoredS3Certificate]  # type: ignore[assignment]
+    """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
+    Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+    """
+    ListTlsCertificates: _aio.UnaryUnaryMultiCallable[_settings_pb2.ListTlsCertificatesRequest, _settings_pb2.ListTlsCertificatesReply]  # type: ignore[assignment]
+    """Lists the stored certificates for S3."""
     TellSettingsInUse: _aio.UnaryUnaryMultiCallable[_settings_pb2.SettingsInUseRequest, _settings_pb2.SettingsInUse]  # type: ignore[assignment]
     """Returns the values that this node uses. Nodes call this method on each other."""
 
@@ -115,6 +127,24 @@ class ClusterSettingsServicer(metaclass=_abc_1.ABCMeta):
         """Changes settings atomically. Errors: NotFound, InvalidArgument (a value is invalid, has no effect, or contradicts
         another), Conflict (concurrent change).
         """
+
+    @_abc_1.abstractmethod
+    def StoreTlsCertificate(
+        self,
+        request: _settings_pb2.StoreTlsCertificateRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_settings_pb2.StoredS3Certificate, _abc.Awaitable[_settings_pb2.StoredS3Certificate]]:
+        """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
+        Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+        """
+
+    @_abc_1.abstractmethod
+    def ListTlsCertificates(
+        self,
+        request: _settings_pb2.ListTlsCertificatesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_settings_pb2.ListTlsCertificatesReply, _abc.Awaitable[_settings_pb2.ListTlsCertificatesReply]]:
+        """Lists the stored certificates for S3."""
 
     @_abc_1.abstractmethod
     def TellSettingsInUse(

@@ -15,15 +15,19 @@ from dwd.base.settings.keys import split_key
 from dwd.base.units import join_first_few
 from dwd.regions.accounts.messages import describe_difference
 from dwd.regions.failover.core.inventory import (
+    ANY_REGION,
     BACKED_UP,
     CHANNELS,
+    CONNECTIONS,
     DEFAULTS,
     NO_FACTOR,
     NOTIFICATIONS,
     PROVIDER_FACTOR,
     SECOND_FACTORS,
     SETTINGS,
+    SIGNED_FOR,
     TOTP_FACTOR,
+    WORKS,
     Direction,
     Finding,
     Inventory,
@@ -35,6 +39,8 @@ _BEHAVIOR_SETTINGS = ("objects.", "compliance.", "classes.", "lifecycle.", "audi
 
 Other settings may differ on purpose, to suit each region's hardware.
 """
+_NOTHING_OFFERED = ("false", "none")
+"""No client relies on a node setting with one of these values, so a standby may offer more."""
 _ADD_FACTOR = {
     TOTP_FACTOR: "dwctl compliance totp enroll # as each of them",
     PROVIDER_FACTOR: "dwctl oidc sign-on NAME --client-id ID --role RULE --second-factor VALUE",
@@ -57,6 +63,8 @@ def compare(
         wanted, present = source.sections[section], target.sections[section]
         if section == SETTINGS:
             yield from _compare_settings(direction, source, target, is_shared)
+        elif section == CONNECTIONS:
+            yield from _compare_connections(direction, wanted, present)
         elif section == NOTIFICATIONS:
             yield from _compare_notifications(direction, wanted, present, is_shared)
         elif section == BACKED_UP:
@@ -144,7 +152,30 @@ def _compare_settings(
             check, command = "frameworks", f"dwctl compliance enable {switch.framework}{option}"
         else:
             check, command = SETTINGS, f"dwctl settings set {name} {shlex.quote(value)}{option}"
-        yield direction.report(check, problem, command, warn=name.startswith(_BEHAVIOR_SETTINGS), run_in=to_change)
+        is_relied_on = name in source.noticed_settings and source_value not in _NOTHING_OFFERED
+        warn = is_relied_on or name.startswith(_BEHAVIOR_SETTINGS)
+        yield direction.report(check, problem, command, warn=warn, run_in=to_change)
+
+
+def _compare_connections(
+    direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str]
+) -> Iterator[Finding]:
+    """Yields a warning for each cause for which the target fails clients that the source serves."""
+    source, target, has_tls = direction.source.name, direction.target.name, "https://" in present
+    is_behind_proxy = not has_tls and direction.target.s3_url.startswith("https:")
+    failing: dict[tuple[str, str], list[str]] = {}
+    for way in sorted(way for way, outcome in wanted.items() if outcome == WORKS):
+        outcome = present.get(way.replace("https:", "http:") if is_behind_proxy else way)
+        if WORKS in {outcome, way.startswith(SIGNED_FOR) and present.get(ANY_REGION)}:
+            continue
+        if way.startswith("https:") and not (has_tls or is_behind_proxy):
+            outcome = "it has no TLS certificate"
+        is_about_tls = way.startswith("https:") and outcome is not None
+        command = "dwctl certificate set CHAIN KEY" if is_about_tls else "dwctl config show --changed"
+        failing.setdefault((outcome or "its settings differ", command), []).append(way)
+    for (cause, command), ways in failing.items():
+        problem = f"{target} fails requests that {source} serves ({join_first_few(ways)}): {cause}"
+        yield direction.report(CONNECTIONS, problem, command)
 
 
 def _resolve_setting(inventory: Inventory, key: str) -> str | None:

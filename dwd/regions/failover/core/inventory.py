@@ -18,6 +18,9 @@ CHANNELS = "alert_channels"
 SECOND_FACTORS = "second_factors"
 """The section that maps people to their factors. The entry "oidc/NAME" applies to each unlisted "oidc/NAME/PERSON"."""
 NO_FACTOR, TOTP_FACTOR, PROVIDER_FACTOR = "none", "totp", "provider"
+CONNECTIONS = "connections"
+"""The section that maps each way in which clients can connect to WORKS, or to the cause of its failure."""
+WORKS, SIGNED_FOR, ANY_REGION = "works", "signed for ", "signed for any region"
 SECTIONS_BYTES_MAX = 320 * KIB
 """The size limit for `Inventory.sections`.
 
@@ -48,6 +51,8 @@ class Inventory:
     facts: RegionFacts | None = None
     """The region's present state. It is None in a stored inventory."""
     weaknesses: tuple[Weakness, ...] = ()
+    noticed_settings: tuple[str, ...] = ()
+    """The node settings whose differences clients notice."""
 
     def digest_section(self, name: str) -> str:
         """Returns a digest of all entries, or an empty string if the region's release lacks the section."""

@@ -70,6 +70,7 @@ QUIET = [
     ("version-mix", DOWN),
     ("upgrade-left", sound(upgrade=Upgrade(summary="rolls"))),
     ("settings-differ", second("machines", settings={"telemetry.log_level": "error"})),
+    ("settings-drift", SOUND),
     ("debug-log", second("machines", settings={"telemetry.log_level": "error"})),
     ("no-leader", DOWN),
     ("few-voters", voters("n1", "n2", "n3")),

@@ -70,6 +70,32 @@ def test_each_difference_has_one_fix(source: Inventory, target: Inventory, expec
     assert not compare(source, source)
 
 
+def test_node_setting_blocks_only_if_the_clients_of_the_source_can_rely_on_it() -> None:
+    def with_values(domain: str, tick_ms: str) -> Inventory:
+        return replace(build(settings={"s3.domain": domain, "raft.tick_ms": tick_ms}), noticed_settings=("s3.domain",))
+
+    eu, us = with_values("s3.test", "100"), with_values("none", "50")
+    assert [finding.split()[0] for finding in compare(eu, us)] == ["advice", "warning"]
+    assert [finding.split()[0] for finding in compare(us, eu, Direction(US, EU))] == ["advice", "advice"]
+
+
+@pytest.mark.parametrize(
+    ("way", "target", "s3_url", "command"),
+    [
+        ("https://", {"http://": "works"}, "", "dwctl certificate set CHAIN KEY"),
+        ("https://", {"http://": "works"}, "https://proxy.test", ""),
+        ("https://a.test", {"https://": "works", "https://a.test": "expired"}, "", "dwctl certificate set CHAIN KEY"),
+        ("http://", {"https://": "works"}, "", "dwctl config show --changed"),
+        ("signed for eu", {"signed for us": "works"}, "", "dwctl config show --changed"),
+        ("signed for eu", {"signed for any region": "works"}, "", ""),
+    ],
+)
+def test_target_must_serve_each_way_that_works_in_the_source(way, target, s3_url, command) -> None:
+    source = build(connections={way: "works", "http://broken.test": "the connection fails"})
+    findings = compare(source, build(connections=target), Direction(EU, replace(US, s3_url=s3_url)))
+    assert findings == ([f"warning us: {command}"] if command else [])
+
+
 def test_equivalent_configuration_is_no_finding() -> None:
     source = build(backups={"b/": ""}, settings={MINIO: "off", f"{MINIO}@bucket/local": "on", "later.setting": "1"})
     assert not compare(source, build(backups={"": ""}))

@@ -12,8 +12,9 @@ from functools import partial
 from dwd.api.admin import profiles
 from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.points import SETTINGS_RISKS
 from dwd.api.admin.rpc.base import Context, Servicer
-from dwd.api.admin.rpc.cluster_settings import queries
+from dwd.api.admin.rpc.cluster_settings import certificates, queries
 from dwd.api.admin.rpc.cluster_settings.in_use import CURRENT, check_on_nodes, report_local_values
 from dwd.api.admin.settings.changes import Plan, apply_plan, make_plan, parse_edit, plan_edits, plan_rollback
 from dwd.api.admin.settings.names import format_scope, look_up_setting, require_scope, resolve_setting_scope
@@ -81,6 +82,16 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         reply.pending.extend(node for node in nodes if node.state != CURRENT)
         return reply
 
+    async def StoreTlsCertificate(
+        self, request: pb.StoreTlsCertificateRequest, context: Context
+    ) -> pb.StoredS3Certificate:
+        return await certificates.store_certificate(self._context, request)
+
+    async def ListTlsCertificates(
+        self, request: pb.ListTlsCertificatesRequest, context: Context
+    ) -> pb.ListTlsCertificatesReply:
+        return certificates.list_certificates(self._context)
+
     async def TellSettingsInUse(self, request: pb.SettingsInUseRequest, context: Context) -> pb.SettingsInUse:
         """Returns the setting values that this node uses. Nodes call it on each other."""
         return await report_local_values(self._context, request)
@@ -126,6 +137,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
             effects=moves,
             notes=(*plan.notes, *describe_side_effects(self._context, plan.proposal)),
             dangers=plan.proposal.list_warnings(),
+            risks=[risk for hook in SETTINGS_RISKS.load_all() for risk in hook(self._context, plan.proposal)],
         )
 
 

@@ -323,7 +323,7 @@ def _plan_disable(scope: Scope, snapshot: Snapshot) -> Plan:
 async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> AsyncIterator[str]:
     parts, checks = compliance_context(context), checks_of(scope.framework)
     if context.s3().scheme != "https":
-        yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
+        yield "S3 has no TLS on this node, so all requests are rejected: run `dwctl certificate set`"
     if CheckId.UNIQUE_USER in checks and not parts.access.holders.read_cached():
         keys = "all keys of local users" if parts.access.accepts_directory_people() else "all keys"
         yield f"no key is assigned to a person, so {keys} are rejected: run `dwctl compliance key assign`"

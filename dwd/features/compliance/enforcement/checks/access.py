@@ -111,7 +111,7 @@ class AccessChecks:
     @property
     def _lacks_tls(self) -> bool:
         """Whether this node lacks TLS. Checks that run before the TLS check can then be tested over plain HTTP."""
-        return self.canary.endpoint.pin is None
+        return not self.canary.endpoint.pin()
 
 
 def build_get_request() -> Request:

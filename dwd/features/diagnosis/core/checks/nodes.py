@@ -10,18 +10,7 @@ from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, crit
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.raft.core.clocks import OFF_MS, RIGHT_MS
 
-ALIKE = (
-    "blocks.dead_after_seconds",
-    "raft.election_ticks",
-    "raft.lease_reads",
-    "raft.tick_ms",
-    "s3.domain",
-    "s3.region",
-)
-"""The dwd.toml keys that must have the same value on all nodes."""
 LOG_LEVEL = "telemetry.log_level"
-SETTINGS = (*ALIKE, LOG_LEVEL)
-"""All dwd.toml keys that the checks examine."""
 
 
 @check(
@@ -134,11 +123,26 @@ def clock(facts: Facts) -> Iterator[DoctorFinding]:
     Source.MACHINES,
 )
 def settings_differ(facts: Facts) -> Iterator[DoctorFinding]:
-    for key in ALIKE:
+    for key in sorted({key for machine in facts.machines for key in machine.settings} - {LOG_LEVEL}):
         values = {machine.node: machine.settings[key] or '""' for machine in facts.machines if key in machine.settings}
         if spread := describe_differences(values):
-            outlier = min(values, key=lambda node: list(values.values()).count(values[node]))
-            yield warning(key, spread, f"dwctl config show {outlier} # fix its dwd.toml and restart it")
+            yield warning(key, spread, f"dwctl settings explain {key} # set it in the cluster, not in dwd.toml")
+    s3 = ((machine.node, each) for machine in facts.machines for each in machine.listeners if each.name == "s3")
+    if spread := describe_differences({node: "TLS" if each.encrypted else "no TLS" for node, each in s3}):
+        yield warning("S3", spread, "dwctl certificate set CHAIN KEY")
+
+
+@check(
+    "settings-drift",
+    "A node overrides a cluster setting",
+    "The node keeps the value of its dwd.toml or environment, whatever `dwctl settings set` says.",
+    Source.MACHINES,
+)
+def settings_drift(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        if machine.drift:
+            command = f"dwctl config show {machine.node} --changed # remove these values there, and restart it"
+            yield warning(machine.node, f"overrides {join_first_few(machine.drift)}", command)
 
 
 @check(
@@ -174,5 +178,6 @@ CHECKS = (
     unreachable_port,
     clock,
     settings_differ,
+    settings_drift,
     debug_log,
 )

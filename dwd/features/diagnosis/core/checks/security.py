@@ -9,6 +9,7 @@ from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, wa
 from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
 from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
 
+SET_CERTIFICATE = "dwctl certificate set CHAIN KEY"
 RENEWING = {
     "authority": "dwctl cluster authority rotate",
     "node": "dwctl node show {name} # check why automatic renewal failed",
@@ -33,11 +34,8 @@ def certificate(facts: Facts) -> Iterator[DoctorFinding]:
             if listener.ends_unix_ms:
                 kind, life = f"{listener.name} listener of", (listener.begins_unix_ms, listener.ends_unix_ms)
                 listener_cert = Certificate(kind=kind, name=machine.node, begins_ms=life[0], ends_ms=life[1])
-                yield from _check_expiry(
-                    listener_cert,
-                    facts.now_ms,
-                    f"cp NEW.pem {listener.certificate} # also copy its key; no restart is needed",
-                )
+                copy = f"cp NEW.pem {listener.certificate} # also copy its key; no restart is needed"
+                yield from _check_expiry(listener_cert, facts.now_ms, copy if listener.certificate else SET_CERTIFICATE)
 
 
 def _check_expiry(cert: Certificate, now_ms: int, command: str) -> Iterator[DoctorFinding]:
@@ -61,6 +59,7 @@ def plain_http(facts: Facts) -> Iterator[DoctorFinding]:
         for listener in machine.listeners:
             if not listener.loopback and not listener.encrypted:
                 command = f"dwctl validate explain tls.{listener.name}_certificate"
+                command = SET_CERTIFICATE if listener.name == "s3" else command
                 yield warning(
                     machine.node, f"the {listener.name} listener at {listener.address} does not use TLS", command
                 )

@@ -91,7 +91,7 @@ class Clinic:
             sessions=self.sessions,
             clock=self.clock,
             keys={},
-            endpoint=S3Endpoint(address=AsyncMock(), region="", pin=None),
+            endpoint=S3Endpoint(address=AsyncMock(), region="", pin=bytes),
             admin=SelfTestInvoker(self.middleware, ()),
         )
 

@@ -56,7 +56,7 @@ async def serving(clinic: Clinic, root: Path, *, tls: bool = True, plain_too: bo
     server = S3Server(clinic.objects, credentials, CLOCK, options, middleware=clinic.middleware)
     port = await server.start()
     clinic.canary.endpoint = S3Endpoint(
-        address=AsyncMock(return_value=f"127.0.0.1:{port}"), region=options.region, pin=pin if tls else None
+        address=AsyncMock(return_value=f"127.0.0.1:{port}"), region=options.region, pin=pin if tls else bytes
     )
     try:
         with install_audit_hook(clinic.middleware, clinic.trail, clinic.meta.view, clinic.clock, lambda: Limit.NONE):

@@ -14,6 +14,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import CheckId
 from dwd.base.ids import NodeId
 from dwd.base.units import DAY_MS
+from dwd.features import s3_address
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.backup.context import dr_context
 from dwd.features.compliance import metrics, startup, wiring
@@ -111,8 +112,8 @@ async def test_weak_cryptography_is_reported_and_withdrawn_without_a_framework(c
 async def test_self_tests_wait_for_the_s3_listener_but_not_forever(context, monkeypatch):
     listening = {NodeAddresses: Mock(s3="[::]:9000"), Listen: Mock(s3=Address(host="::", port=0))}
     asyncio.get_running_loop().call_soon(context.components.update, listening)
-    assert await wiring.wait_for_s3_address(context) == "[::1]:9000"
+    assert await s3_address.wait_for_s3_address(context) == "[::1]:9000"
     del context.components[NodeAddresses]
-    monkeypatch.setattr(wiring, "LISTEN_SECONDS", 0)
+    monkeypatch.setattr(s3_address, "LISTEN_SECONDS", 0)
     with pytest.raises(Unavailable, match="is not serving S3"):
-        await wiring.wait_for_s3_address(context)
+        await s3_address.wait_for_s3_address(context)
