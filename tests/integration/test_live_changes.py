@@ -18,7 +18,7 @@ from dwctl.dev.layout import free_ports
 from dwd.blocks.devices.marker import MARKER
 from tests.support.daemons.clients import Load, client_at, content
 from tests.support.daemons.disk_store import QUICK_LAYOUTS
-from tests.support.daemons.harness import Cluster, Ran, empty, run, until
+from tests.support.daemons.harness import Cluster, Ran, dwd, empty, run, until
 from tests.support.daemons.install import Node
 
 BODY = content("body", 300_000)
@@ -182,6 +182,30 @@ def test_three_nodes_get_a_disk_and_restart_in_turn_under_traffic(tmp_path: Path
     load.check()
     assert [cluster.log(name).count("starting again, as ordered") for name in cluster.names] == [1, 1, 1]
     assert [device["state"] for device in cluster.status()["devices"] if device["path"] == str(disk)] == ["active"]
+
+
+@pytest.mark.campaign
+def test_the_only_node_gets_a_disk_and_restarts_under_its_supervisor_with_child_processes(
+    tmp_path: Path, stack: ExitStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    monkeypatch.setenv("DWD_BLOCKS_DEVICE_PROCESSES", "true")
+    cluster = Cluster(tmp_path / "cluster", 1)
+    cluster.options = ("--slots", str(tmp_path / "slots"))
+    dwd("slot", "adopt", sys.prefix, *cluster.options).good()
+    stack.callback(cluster.down)
+    cluster.up().dwctl("bucket", "create", "busy").good()
+    (disk := tmp_path / "disk").mkdir()
+    with Load(cluster, "busy", threads=1) as load:
+        cluster.dwctl("device", "add", "n1", str(disk), "--yes").good()
+        cluster.dwctl("wait", "layout=ready").good()
+        until("clients write", load.more(10))
+        cluster.dwctl("node", "restart", "n1", "--yes").good()
+        until("clients write", load.more(5))
+    load.check()
+    assert cluster.log("n1").count("starting again, as ordered") == 1
+    assert dwd("slot", "list", "--config", str(cluster.config("n1")), *cluster.options, "--json").json["crashes"] == 0
+    assert [device["state"] for device in cluster.status()["devices"]] == ["active", "active"]
 
 
 @pytest.mark.slow

@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.declaration import Kind, Replication
+import json
+
+from dwd.api.admin.kinds.declaration import Kind, Replication, RollbackCheck, StoredState
 from dwd.api.admin.settings.needed_versions import NEW_SETTINGS
+from dwd.base import gates
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Resumed, Saved
+from dwd.meta.core.control.queries import ListJobs
 
 _HARDWARE = LeftOut("It describes the nodes and devices of the lost cluster.")
 _CONSENSUS = LeftOut("It belongs to the Raft log of the lost cluster.")
 _SHARDS = LeftOut("A new cluster has its own shards.")
 _REGIONS = LeftOut("A new cluster belongs to no federation.")
 _MIRROR_TIMES = ("copied_until_ms", "resumed_ms", "resumed_until_ms")
+
+
+async def _list_added_disks(state: StoredState) -> list[str]:
+    """Returns the directories that the jobs in the history have added. Only its node knows how a disk is listed."""
+    paths = set[str]()
+    for kind in ("device.add", "device.replace"):
+        answer = await state.meta.read(ListJobs(over=True, kind=kind), deadline=state.deadline())
+        paths.update(json.loads(job.plan.details)["path"] for job in answer.jobs)
+    return sorted(paths)
+
 
 KINDS = (
     Kind(
@@ -222,6 +236,15 @@ KINDS = (
             ("cluster", "nodes", "removed_nodes", "devices", "join_tokens", "layouts", "staged_layout"), _HARDWARE
         ),
         records=dict.fromkeys(("node.disk_shortage", "notifying.room"), DERIVED),
+        rollback_checks=(
+            RollbackCheck(
+                version=gates.ADDED_DEVICES,
+                when="a disk that dwctl added",
+                find=_list_added_disks,
+                message="release 1.5 uses the added disks {} only if each node's dwd.toml lists them as `[[device]]`",
+                only_warns=True,
+            ),
+        ),
     ),
     Kind(
         name="events",
