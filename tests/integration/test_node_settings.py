@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
 from tests.support.s3.certificate import self_signed
@@ -89,3 +90,25 @@ def test_settings_and_certificate_reach_every_node(tmp_path: Path) -> None:
     secret = key.read_bytes().splitlines()[1]
     files = (path for node in (first, second) for path in node.root.rglob("*") if path.is_file())
     assert not [path for path in files if path.name != "ballast" and secret in path.read_bytes()]
+
+
+def test_standby_is_ready_only_once_the_clients_of_its_source_can_use_it(tmp_path: Path) -> None:
+    good = make_certificate(tmp_path / "good", "s3.test", "*.s3.test")
+    narrow = make_certificate(tmp_path / "narrow", "s3.test")
+    with federation(tmp_path / "world", "eu,us") as world:
+
+        def list_warnings() -> str:
+            findings = world.dwctl("us", "failover", "readiness", "eu", "--to", "us").good().json["findings"]
+            own = (each for each in findings if each["check"] in {"connections", "settings"})
+            return "\n".join(each["problem"] for each in own if each["severity"] == "warning")
+
+        world.dwctl("eu", "settings", "set", "s3.domain", "s3.test").good()
+        world.dwctl("eu", "certificate", "set", *map(str, good)).good()
+        assert "s3.domain is s3.test in eu" in (warnings := list_warnings())
+        assert "no TLS certificate" in warnings
+        world.dwctl("us", "settings", "set", "s3.domain", "s3.test").good()
+        world.dwctl("us", "certificate", "set", *map(str, narrow)).good()
+        until("one name is missing", lambda: "(https://bucket.s3.test): the certificate lacks" in list_warnings())
+        name = world.dwctl("eu", "settings", "get", "tls.s3_certificate_id").good().json["value"]
+        until("us has eu's", lambda: world.dwctl("us", "settings", "set", "tls.s3_certificate_id", name).good())
+        until("us is ready", lambda: not list_warnings())
