@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
-from dwd.base.loss_outcomes import describe_outcome
+from dwd.base.loss_outcomes import describe_lost_domains, describe_outcome
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.store_names import format_store_name
 from dwd.base.units import counted, format_bytes, format_duration, format_period, format_time_left, natural_sort_key
@@ -116,11 +116,7 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
     blocks = found.redundancy
     if not blocks.HasField("blocks"):
         last = found.last_known.redundancy
-        was = (
-            f"{counted(last.blocks, 'block', commas=True)}, {last.blocks_degraded:,} not fully redundant"
-            if last.HasField("blocks")
-            else ""
-        )
+        was = counted(last.blocks, "block", commas=True) if last.HasField("blocks") else ""
         return f"redundancy: unknown{_format_last_known(found, was)}"
     total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
@@ -165,12 +161,8 @@ def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
 
 def render_worst_loss(worst: admin_pb2.WorstLoss) -> str:
     """Describes the worst outcome of losing one disk, node, rack or zone, with the command that explains it."""
-    outcome = describe_outcome(worst.verdict)
-    if worst.verdict.outcome == "serves":
-        return f"if any {worst.level} is lost: {outcome}"
-    which = f"any {worst.level}" if worst.affected == worst.count > 1 else f"{worst.level} {worst.domains[0]}"
-    others = f" or {counted(worst.affected - 1, 'other')}" if 1 < worst.affected < worst.count else ""
-    return f"if {which}{others} is lost: {outcome} ({worst.command})"
+    text = f"if {describe_lost_domains(worst)} is lost: {describe_outcome(worst.verdict)}"
+    return text if worst.verdict.outcome == "serves" else f"{text} ({worst.command})"
 
 
 def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:

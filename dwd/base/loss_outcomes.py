@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Protocol
+
+from dwd.base.units import counted
 
 
 class ReportedFinding(Protocol):
@@ -22,6 +24,29 @@ class ReportedVerdict(Protocol):
     def reads_continue(self) -> bool: ...
     @property
     def findings(self) -> Iterable[ReportedFinding]: ...
+
+
+class ReportedLoss(Protocol):
+    """The fields of a WorstLoss message."""
+
+    @property
+    def level(self) -> str: ...
+    @property
+    def count(self) -> int: ...
+    @property
+    def affected(self) -> int: ...
+    @property
+    def domains(self) -> Sequence[str]: ...
+    @property
+    def verdict(self) -> ReportedVerdict: ...
+
+
+def describe_lost_domains(worst: ReportedLoss) -> str:
+    """Names the disks, nodes, racks or zones whose loss has the outcome, such as "node n1 or 2 others"."""
+    if worst.verdict.outcome == "serves" or worst.affected == worst.count > 1:
+        return f"any {worst.level}"
+    others = f" or {counted(worst.affected - 1, 'other')}" if worst.affected > 1 else ""
+    return f"{worst.level} {worst.domains[0]}{others}"
 
 
 def describe_outcome(verdict: ReportedVerdict) -> str:

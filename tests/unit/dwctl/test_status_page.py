@@ -177,6 +177,7 @@ def test_what_is_not_known_is_called_unknown_with_the_age_of_what_was_known(widt
     reply.last_known.redundancy.blocks = 4
     reply.last_known.age_seconds = 40.0
     assert "objects: unknown; last known 40.0 s ago: 12 objects, 3 MiB" in page(reply, 200)
+    assert "not fully redundant" not in page(reply, 200)  # no replica knows which nodes have failed since
 
 
 def test_absent_figures_are_null_in_json() -> None:

@@ -133,18 +133,20 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
         reply.usable_capacity.CopyFrom(capacity)
 
 
-def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
-    """Splits what clients can write to each file system equally among its devices. The reserve counts as negative.
+def identify_file_system(info: pb.DeviceInfo) -> tuple[object, ...]:
+    """Returns a key that is equal for devices that share their free space, also on different nodes of one machine.
 
     The datasets of a ZFS pool are separate file systems, but each reports the free space of the whole pool.
     """
+    disks = sorted(disk for disk_set in info.disks for disk in disk_set.disks)
+    if pools := tuple(disk for disk in disks if disk.startswith(POOL)):
+        return pools
+    return *(disks or [info.node]), info.file_system_id or info.id
 
-    def find_pool(info: pb.DeviceInfo) -> str:
-        return next((disk for disk_set in info.disks for disk in disk_set.disks if disk.startswith(POOL)), "")
 
-    file_systems = {
-        device: (info.node, find_pool(info) or info.file_system_id or info.id) for device, info in infos.items()
-    }
+def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
+    """Splits what clients can write to each file system equally among its devices. The reserve counts as negative."""
+    file_systems = {device: identify_file_system(info) for device, info in infos.items()}
     sharers = Counter(file_systems.values())
     return {
         device: (info.free_bytes - info.reserve_bytes) // sharers[file_systems[device]] + info.dead_bytes

@@ -144,7 +144,6 @@ def _add_last_known_totals(
         return
     last = reply.last_known
     _fill_totals(last.usage, last.redundancy, best.values())
-    last.redundancy.blocks_degraded = sum(figures.blocks_short for figures in best.values())
     old = [figures for figures in best.values() if not figures.leads]
     if all(figures.HasField("age_seconds") for figures in old):
         last.age_seconds = max((figures.age_seconds for figures in old), default=0.0)
