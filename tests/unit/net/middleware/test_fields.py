@@ -18,7 +18,7 @@ from dwd.base.redaction import SECRET_NAME
 from dwd.base.remarks import sanitize_remark
 from dwd.features.audit.recording.hook.request_auditor import build_audit_event
 from dwd.net.middleware.request import Effect, Interface, Request
-from dwd.pb.admin.v1 import alert_channels_pb2, jobs_pb2
+from dwd.pb.admin.v1 import alert_channels_pb2, alerts_pb2, jobs_pb2
 from dwd.pb.admin.v1.jobs_pb2 import StartJobRequest
 from dwd.pb.admin.v1.runbooks_pb2 import RunbookOrder
 
@@ -59,6 +59,19 @@ def test_no_record_of_any_method_holds_a_secret() -> None:
         told += b"plain" in body
     assert told > len(NAMES) / 2
     assert not any(map(SECRET.search, AUDITED | AUDITED_FIELDS))
+
+
+@pytest.mark.parametrize(
+    ("message", "target"),
+    [
+        (alerts_pb2.ChangeAlertsRequest(ids=["a1", "a2"]), "a1 a2"),
+        (alerts_pb2.AddSilenceRequest(matchers=["rule=NodeDown"]), "rule=NodeDown"),
+        (RunbookOrder(runbook={"name": "disk-full"}), "disk-full"),
+    ],
+)
+def test_target_may_be_a_list_or_a_nested_name(message: Any, target: str) -> None:
+    populate_request(request := Request(door=Interface.GRPC, effect=Effect.ADMIN), message)
+    assert request.target == target
 
 
 def test_secret_in_a_harmless_field_is_taken_out() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, MutableSequence
 from contextlib import aclosing
 from typing import Any
 
@@ -17,7 +17,7 @@ from dwd.net.middleware.request import OF_OBJECTS, Effect, Request
 
 _NAME_A_BUCKET = frozenset({"Admin/CreateBucket", "Admin/DeleteBucket", "Admin/GetBucket", "Keys/SetBucketAtRest"})
 _WITH_FIELDS = frozenset({Effect.ADMIN, Effect.POLICY, Effect.INSPECT})
-_TARGETS = ("name", "id", "job", "kind", "user", "node")
+_TARGETS = ("name", "id", "job", "kind", "user", "node", "ids", "matchers", "runbook")
 """The message fields that can name an audit event's target. The first one that is set is used."""
 
 
@@ -63,7 +63,7 @@ def populate_request(request: Request, message: Message) -> None:
         request.fields = encode_audited_fields(message)
     if request.effect not in OF_OBJECTS:
         request.target = next(
-            (text for name in _TARGETS if (text := _get_text(header, name)) not in {"", request.bucket}), ""
+            (text for name in _TARGETS if (text := _get_target(header, name)) not in {"", request.bucket}), ""
         )
 
 
@@ -115,6 +115,16 @@ async def run_server_stream(
             yield first
             async for answer in answers:
                 yield answer
+
+
+def _get_target(message: Message, name: str) -> str:
+    """Returns a field's text, the texts of a list, or the name in a nested message."""
+    value = getattr(message, name, "")
+    if isinstance(value, Message):
+        return _get_text(value, "name")
+    if isinstance(value, MutableSequence):
+        return " ".join(item for item in value if isinstance(item, str))
+    return _get_text(message, name)
 
 
 def _get_text(message: Message, name: str) -> str:
