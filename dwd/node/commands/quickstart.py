@@ -88,10 +88,13 @@ def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet:
 
 
 def _print_welcome(folder: Path, settings: Settings, desired: DesiredState) -> None:
-    from dwd.node.setup.quickstart import ENV, local_s3_url
+    from dwd.node.setup.quickstart import ENV, local_console_url, local_s3_url
     from dwd.runtime.portable import exists
 
     paragraphs = [f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}"]
+    if settings.console.enabled:
+        how = "Sign in with an access key, or run" if settings.console.users else "To sign in, run"
+        paragraphs.append(f"The console is at {local_console_url(settings)}. {how} `dwctl console`.")
     if settings.advertise.is_loopback and len(settings.devices) == 1:
         paragraphs.append(
             "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost."

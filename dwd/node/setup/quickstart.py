@@ -191,6 +191,14 @@ def _write_env(folder: Path, settings: Settings) -> None:
 
 def local_s3_url(settings: Settings) -> str:
     """Returns the URL of S3 for clients on this machine."""
-    address = settings.listen.s3
+    return _format_local_url(settings.listen.s3, is_secure=bool(settings.tls.s3_certificate))
+
+
+def local_console_url(settings: Settings) -> str:
+    origin = _format_local_url(settings.listen.admin, is_secure=bool(settings.tls.admin_certificate))
+    return f"{(settings.console.url or origin).rstrip('/')}/ui"
+
+
+def _format_local_url(address: Address, *, is_secure: bool) -> str:
     host_and_port = f"localhost:{address.port}" if address.is_wildcard else address
-    return f"{'https' if settings.tls.s3_certificate else 'http'}://{host_and_port}"
+    return f"{'https' if is_secure else 'http'}://{host_and_port}"
