@@ -13,6 +13,7 @@ from itertools import islice
 
 from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import decide_cluster_access
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.stored_format import POLICY
 from dwd.objects.access.texts import fill_variables
@@ -38,27 +39,37 @@ def may_act_in(access: BucketAccess, action: Action, folder: str) -> bool:
 
 
 def list_granted_folders(access: BucketAccess, below: str | None = None) -> list[str]:
-    """Returns the outermost folders that the caller may list or upload to. "" is the whole bucket."""
-    folders: list[str] = []
+    """Returns the outermost folders that the caller may list, and those to read or upload to. "" is the whole bucket.
+
+    So a home folder is found even if its owner may list the folders above it.
+    """
+    listable: list[str] = []
+    usable: list[str] = []
     for pattern in sorted(_list_key_patterns(access)):
         fixed = _WILDCARD.split(pattern)[0]
         folder = fixed[: fixed.rfind("/") + 1]
-        is_inside = below is None or (folder.startswith(below) and folder != below)
-        is_new = is_inside and not folder.startswith(tuple(folders))
-        if is_new and (may_list(access, folder) or may_upload(access, pattern)):
-            folders.append(folder)
-    return folders
+        if below is not None and (folder == below or not folder.startswith(below)):
+            continue
+        lists = may_list(access, folder)
+        if lists and not folder.startswith(tuple(listable)):
+            listable.append(folder)
+        reads = lists and access.decide(Action.GET_OBJECT, pattern).allowed
+        if not folder.startswith(tuple(usable)) and (reads or may_upload(access, pattern)):
+            usable.append(folder)
+    return sorted({*listable, *usable})
+
+
+def may_create_bucket(caller: Caller) -> bool:
+    """Returns whether the caller may create a bucket of some name, such as one that starts with their own."""
+    names = {"*", *islice(_list_named_buckets(caller), PATTERNS_MAX)}
+    return any(
+        decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, name)).allowed for name in names
+    )
 
 
 async def find_granted_buckets(context: Context, caller: Caller, *, deadline: float) -> dict[str, list[str]]:
     """Maps the buckets that the caller's policies name, or whose policy names the caller, to their granted folders."""
-    view, rights = context.meta.view, caller.rights
-    variables = build_access_request(caller, Action.LIST_BUCKET, "").context
-    named = {
-        fill_variables(pattern, variables).partition("/")[0]
-        for statement in _list_grants(caller, (rights.attached, *rights.limits) if rights else ())
-        for pattern in statement.resource_patterns
-    }
+    view, named = context.meta.view, _list_named_buckets(caller)
     marks, granted = (caller.user.rpartition("/")[2], "${"), {}
     for bucket in sorted(named.union([name async for name in view.iter_buckets_mentioning((POLICY,), marks)])):
         await asyncio.sleep(0)
@@ -71,6 +82,16 @@ async def find_granted_buckets(context: Context, caller: Caller, *, deadline: fl
                 ):
                     granted[bucket] = folders
     return granted
+
+
+def _list_named_buckets(caller: Caller) -> set[str]:
+    """Returns the names and patterns of buckets in the caller's own policies."""
+    rights, variables = caller.rights, build_access_request(caller, Action.LIST_BUCKET, "").context
+    return {
+        fill_variables(pattern, variables).partition("/")[0]
+        for statement in _list_grants(caller, (rights.attached, *rights.limits) if rights else ())
+        for pattern in statement.resource_patterns
+    }
 
 
 def _list_grants(caller: Caller, policies: Iterable[Policy]) -> Iterator[Statement]:

@@ -89,10 +89,11 @@ def show(tab: Page, width: int, height: int, theme: str) -> None:
 
 def violations(tab: Page) -> list[str]:
     """Runs axe. Live parts are held meanwhile, for axe misjudges an element that is replaced under it."""
-    tab.evaluate("addEventListener('htmx:sseBeforeMessage', window.hold = (event) => event.preventDefault())")
+    hold = "(parts, held) => parts.forEach((part) => part.toggleAttribute('data-edited', held))"
+    tab.locator(".part").evaluate_all(hold, True)
     options = {"runOnly": RULES, "resultTypes": ["violations"], "preload": False}
     found = Axe().run(tab, options=options).response["violations"]
-    tab.evaluate("removeEventListener('htmx:sseBeforeMessage', window.hold)")
+    tab.locator(".part").evaluate_all(hold, False)
     return [f"{one['id']}: {one['nodes'][0]['html'][:160]} {one['nodes'][0]['failureSummary']}" for one in found]
 
 

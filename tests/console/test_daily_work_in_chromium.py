@@ -78,10 +78,11 @@ def test_only_selected_and_unchanged_objects_are_deleted(tab: Page, s3: Any, nod
     tab.get_by_label("Select kept").uncheck()
     flaws = examine(tab, "selection")
     tab.get_by_role("button", name="Delete 5 objects").click()  # Playwright dismisses the question
-    tab.evaluate("dispatchEvent(new Event('online'))")  # a new stream sends the listing again
+    swap = "document.getElementById('part-keys').addEventListener('dwd:swapped', done)"
+    tab.evaluate(f"new Promise((done) => {{ {swap}; dispatchEvent(new Event('online')) }})")  # opens a new stream
     s3.put_object(Bucket="photos", Key="replaced", Body=b"new")
     assert len(list_keys(s3, "photos")) == 7
-    press(tab, "Delete 5 objects", "4 of 5 objects. Failed: 'replaced': it has changed", asks="cannot be undone")
+    press(tab, "Delete 5 objects", "4 of 5 objects. Failed: 'replaced': it has changed", asks="stay in the trash")
     assert list_keys(s3, "photos") == ["2026/a", "kept", "replaced"]
     expect(tab.locator("#part-keys")).to_contain_text("1 folder, 2 objects")
     until(
@@ -132,7 +133,7 @@ def test_deleted_object_is_restored_and_locked_version_stays(tab: Page, s3: Any)
     expect(tab.locator("#part-keys")).to_contain_text("3 versions")
     flaws = examine(tab, "versions")
     tab.get_by_label("Select all versions").check()
-    press(tab, "Delete 3 versions", "Deleted 2 of 3 versions", asks="cannot be undone")
+    press(tab, "Delete 3 versions", "Deleted 2 of 3 versions", asks="stay in the trash")
     assert [version["VersionId"] for version in s3.list_object_versions(Bucket="ledger")["Versions"]] == [locked]
     assert flaws == []
 
@@ -165,7 +166,7 @@ def test_forms_keep_other_fields_and_concurrent_changes(tab: Page, s3: Any) -> N
 
     follow(tab, "Add tag")
     s3.put_bucket_tagging(Bucket="site", Tagging={"TagSet": tags})
-    for answer in ("have changed", "Saved"):
+    for answer in ("has changed", "Saved"):
         tab.get_by_label("Key", exact=True).fill("team")
         press(tab, "Save tag", answer)
         visit(tab, "/site/settings/tagging")

@@ -154,8 +154,8 @@ def test_listing_is_sorted_and_filtered_with_local_times_and_public_links(compan
     )
     tab.goto(url("buckets", "homes", "object", key="ann/list/b"))
     tab.get_by_role("button", name="Create link").click()
-    expect(tab.locator("#shared")).to_contain_text("+05:30")
-    link = tab.locator("#shared code").first.inner_text()
+    expect(tab.locator("#secret")).to_contain_text("+05:30")
+    link = tab.locator("#secret code").first.inner_text()
     assert link.startswith("https://files.example.org/homes/")
     proxied = link.replace("https://files.example.org", f"http://{company.node.s3}")
     assert tab.request.get(proxied, headers={"Host": "files.example.org"}).body() == b"22"

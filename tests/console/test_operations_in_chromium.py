@@ -95,9 +95,9 @@ def test_version_is_restored_and_shared(window: Window, world: Federation) -> No
     assert "All versions are kept" in confirm(tab, "Restore")
     expect(tab.locator("#part-versions tbody tr")).to_have_count(3)
     tab.get_by_role("button", name="Create link").click()
-    expect(tab.locator("#shared")).to_contain_text("The link is valid until")
-    expect(tab.locator("#shared p code")).to_contain_text("dwctl object unshare")
-    assert window.context.request.get(tab.locator("#shared .command code").inner_text()).body() == b"the good one"
+    expect(tab.locator("#secret")).to_contain_text("The link is valid until")
+    expect(tab.locator("#secret p.muted")).to_contain_text("dwctl object unshare")
+    assert window.context.request.get(tab.locator("#secret .command code").inner_text()).body() == b"the good one"
     assert flaws(tab, "object") + window.complaints == []
 
 

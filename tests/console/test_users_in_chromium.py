@@ -55,8 +55,8 @@ def upload(tab, name, content):
 
 def read_shared(tab):
     press(tab, "Create link")
-    expect(tab.locator("#shared")).to_be_visible()
-    with urlopen(tab.locator("#shared code").first.inner_text()) as answer:
+    expect(tab.locator("#secret")).to_be_visible()
+    with urlopen(tab.locator("#secret code").first.inner_text()) as answer:
         return answer.read()
 
 
@@ -215,6 +215,8 @@ def test_user_restores_files_from_the_trash(company, browser):
         s3.put_object(Bucket="drafts", Key="notes.txt", Body=body)
     tab.on("dialog", lambda dialog: dialog.accept())
     tab.goto(company.origin)
+    for folded in tab.get_by_text("Sign in with a key").all():  # another test may have connected a directory
+        folded.click()
     tab.get_by_label("Access key ID").fill(key["user"])
     tab.get_by_label("Secret").fill(key["key"])
     press(tab, "Sign in")

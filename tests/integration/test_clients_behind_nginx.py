@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,16 +13,15 @@ from pathlib import Path
 import pytest
 
 from dwctl.dev.layout import free_ports
-from dwd.runtime.processes import listening_ports
 from tests.clients.run import DWCTL, HERE
 from tests.integration.owasp import send
 from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.nginx import NGINX, running_nginx
 from tests.support.s3.certificate import self_signed
 from tests.support.sampling import by_form
 
 ROOT = Path(__file__).parents[2]
 PYTHON = ROOT / ".venv-s3/bin/python"
-NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 PROXY, PROBER = "127.68.0.1", "127.69.0.1"
 LIGHT_CLIENTS = "test_boto3 or test_minio or test_obstore or test_s3cmd"
 pytestmark = [
@@ -41,23 +39,15 @@ def run_nginx(cluster: Cluster) -> Iterator[dict[str, str]]:
     site = site.replace("listen 443", f"proxy_bind {PROXY}; listen 127.0.0.1:{plain}; listen 127.0.0.1:{secure}")
     site = re.sub(r"\S+:7480", cluster.node("n1")["s3"], site)
     site = site.replace("/etc/nginx/s3.pem", str(certificate)).replace("/etc/nginx/s3.key", str(key))
-    paths = "".join(f"{kind}_temp_path {root}/nginx;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
-    config, document = root / "nginx.conf", root / "proxied.json"
-    config.write_text(
-        f"daemon off; master_process off; pid {root}/nginx.pid; events {{}} http {{ access_log off; {paths}\n{site} }}"
-    )
+    document = root / "proxied.json"
     s3 = {**cluster.document["s3"], "endpoint": f"http://127.0.0.1:{plain}"}
     document.write_text(json.dumps({**cluster.document, "s3": s3}))
-    with subprocess.Popen([str(NGINX), "-e", "stderr", "-c", config]) as process:
-        try:
-            until("nginx listens", lambda: secure in (listening_ports(process.pid) or ()))
-            yield {
-                "DWD_S3_CLUSTER": str(document),
-                "DWD_S3_TLS_ADDRESS": f"127.0.0.1:{secure}",
-                "DWD_S3_TLS_CERTIFICATE": str(certificate),
-            }
-        finally:
-            process.terminate()
+    with running_nginx(root, site, secure):
+        yield {
+            "DWD_S3_CLUSTER": str(document),
+            "DWD_S3_TLS_ADDRESS": f"127.0.0.1:{secure}",
+            "DWD_S3_TLS_CERTIFICATE": str(certificate),
+        }
 
 
 @pytest.mark.parametrize("clients", ["Ray", "not Ray"])  # together they come close to the time limit of one test

@@ -66,11 +66,13 @@ def test_odd_keys_are_stored_listed_fetched_and_shared_as_they_are(admin: Visito
         assert got.headers["Content-Type"] == "application/octet-stream"
         assert got.headers["Content-Disposition"].startswith("attachment;")
         assert "sandbox" in got.headers["Content-Security-Policy"]
-        link = admin.send("POST", url("buckets", name, "share", key=key, seconds=600)).json["url"]
+        link = admin.post(url("buckets", name, "object", key=key), action="share", seconds="600").json["secret"]
         assert "/../" not in link
         assert fetch(link) == (200, key.encode())
     assert fetch(link.replace("Expires=600", "Expires=601"))[0] == 403
-    assert admin.send("POST", url("buckets", name, "share", key=key, seconds=10**6)).json["code"] == "share.lifetime"
+    page = url("buckets", name, "object", key=key)
+    assert admin.post(page, action="share", seconds="1000000").json["code"] == "share.lifetime"
+    assert admin.post(page, action="share", seconds="60", endpoint="not a url").json["code"] == "remote.endpoint"
     top = sound(admin, url("buckets", name))
     assert "<img src=x" not in top.html
     assert "\u202e" not in top.html
@@ -107,10 +109,10 @@ def test_listing_has_pages_that_leave_nothing_out(admin: Visitor, name: str) -> 
         assert upload(admin, name, key, b"", replace="yes").status == 204
     for show in ("", "versions"):
         first = sound(admin, url("buckets", name, prefix="many/", show=show))
-        last = sound(admin, next(one for one in first.links if "after=" in one))
+        last = sound(admin, next(one for one in first.links if "skip=" in one))
         listed = [one for one in (*first.links, *last.links) if "/object?" in one]
         assert listed == [url("buckets", name, "object", key=key) for key in keys]
-        assert not [one for one in last.links if "after=" in one]
+        assert not [one for one in last.links if "skip=" in one]
     assert url("buckets", name) in sound(admin, url("buckets", **{"from": name})).links
     assert url("buckets", name) not in sound(admin, url("buckets", after=name)).links
 
@@ -153,7 +155,7 @@ def test_auditor_sees_names_but_reads_and_changes_nothing(admin: Visitor, name: 
         assert auditor.get(url("buckets", name, "download", key="secret")).failures == ["access.role"]
         refused = (
             upload(auditor, name, "new", b""),
-            auditor.send("POST", url("buckets", name, "share", key="secret", seconds=60)),
+            auditor.post(page, action="share", seconds="60"),
             auditor.post(page, action="restore", version="null"),
             auditor.post("/ui/jobs/j1", action="cancel"),
             auditor.post("/ui/jobs/plan?kind=cluster.verify", action="start", plan="00"),
@@ -250,6 +252,18 @@ def test_older_tab_and_older_copy_cannot_remove_a_deny(cluster: Cluster, admin: 
     assert cluster.dwctl("policy", "show", name).good().json["document"] == deny
     cluster.dwctl("policy", "set", name, str(file)).good()
     cluster.dwctl("policy", "delete", name, "--yes").good()
+
+
+def test_older_tab_cannot_take_back_a_setting(admin: Visitor, name: str) -> None:
+    address = url("buckets", name, "settings")
+    shown = dict(
+        re.findall(r'value="(\w+)"><input type="hidden" name="shown" value="(\w+)"', sound(admin, address).html)
+    )
+    assert admin.post(address, action="quota", objects="7", shown=shown["quota"]).status == 200
+    assert "has changed" in admin.post(address, action="quota", bytes="1GiB", shown=shown["quota"]).text
+    assert field(sound(admin, address), "objects") == "7"
+    assert admin.post(address, action="encryption", encryption="off", shown=shown["encryption"]).status == 200
+    assert "need a mode" in admin.post(address, action="object-lock", days="30").text
 
 
 def test_public_access_block_is_shown_and_comes_back(admin: Visitor, name: str) -> None:

@@ -67,6 +67,7 @@ def test_first_object_survives_a_lost_disk_and_changed_variables_take_effect(tmp
     with serve(tmp_path, ports, "first-secret", **webhook) as client:
         client.put_object(Bucket="app", Key="photo", Body=PHOTO)
         visitor = Visitor(f"http://127.0.0.1:{ports[1]}").sign_in(user="root", key="first-secret")
+        assert "Create bucket" in visitor.get("/ui/buckets").text
         assert visitor.get("/minio/health/live").status == 200
         assert ">app<" in visitor.get(visitor.get("/ui/files").headers["Location"]).html
         assert "HOOK" in str(run("dwctl.main", "remote", "list", "--json", env=context).good().json)

@@ -27,13 +27,14 @@ from tests.support.daemons.harness import until
 from tests.support.fakes.iam import policy
 
 pytestmark = pytest.mark.campaign
-HOMES, KEYS = "/ui/buckets/homes", "/ui/my-keys"
+HOMES, KEYS, LINKS = "/ui/buckets/homes", "/ui/my-keys", "/ui/my-links"
 SETTINGS = '[gateway]\nworkers = 1\n[s3]\ntrusted_proxies = ["127.0.0.1"]\nbucket_log_seconds = 1\n'
 
 
 @pytest.fixture(scope="module")
 def company(tmp_path_factory):
     with running_company(tmp_path_factory.mktemp("company"), SETTINGS) as made:
+        made.do("policy", "attach", "_own-buckets", "--user=ann")
         yield made
 
 
@@ -84,7 +85,10 @@ def test_no_route_shows_or_changes_what_belongs_to_others(company, ann):
         assert ann.get(f"{LIVE}?page={address}").status == 404
         if seen.status < 400:
             answered.add(f"{method} {path} {action}".strip())
-    assert answered == {"GET /ui", "GET /ui/files", "GET /ui/buckets", f"GET {KEYS}", f"POST {KEYS} create"}
+    assert answered == {
+        *(f"GET {path}" for path in ("/ui", "/ui/files", "/ui/buckets", KEYS, LINKS)),
+        f"POST {KEYS} create",
+    }
     assert company.s3.list_object_versions(Bucket="homes", Prefix="boss/")["Versions"] == version
 
 
@@ -229,10 +233,10 @@ def test_limited_key_reaches_no_stronger_key(company, ann, key):
 
 def test_session_link_and_child_key_end_with_the_key(company):
     parent = company.create_key("--expires=2d")
-    visitor, share = company.sign_in(parent), f"{HOMES}/share?key=ann/shared&seconds="
+    visitor, share = company.sign_in(parent), f"{HOMES}/object?key=ann/shared"
     upload(visitor, "ann/shared")
-    child, link = create_own_key(visitor), visitor.post(f"{share}expiry").json["url"]
-    assert "cannot outlive" in visitor.post(f"{share}604800").json["message"]
+    child, link = create_own_key(visitor), visitor.post(share, action="share", seconds="expiry").json["secret"]
+    assert "cannot outlive" in visitor.post(share, action="share", seconds="604800").json["message"]
     assert follow(link).body == b"text"
     assert works(company, child)
     company.do("key", "disable", parent["user"])
@@ -243,6 +247,63 @@ def test_session_link_and_child_key_end_with_the_key(company):
     assert visitor.get(KEYS).status == 303
     company.do("key", "delete", parent["user"], "--yes")
     assert child["user"] not in str(company.do("key", "list"))
+
+
+def test_user_lists_and_revokes_only_the_links_of_their_key(company):
+    first, second = (company.sign_in(company.create_key()) for _ in range(2))
+    upload(first, "ann/linked")
+    link = first.post(f"{HOMES}/object?key=ann/linked", action="share", seconds="600").json["secret"]
+    (link_id,) = re.findall(r'name="id" value="(\w+)"', first.get(LINKS).html)
+    assert "ann/linked" not in second.get(LINKS).text
+    assert second.post(LINKS, action="revoke", id=link_id).status == 404
+    assert follow(link).status == 200
+    assert first.post(LINKS, action="revoke", id=link_id).status == 200
+    until("the link has stopped", lambda: follow(link).status == 403)
+    assert link_id not in first.get(LINKS).html
+    assert link_id in json.dumps(company.do("audit", "query", "--action=RevokeOwnLink"))
+
+
+def test_other_keys_are_listed_but_not_to_a_limited_key(company, ann):
+    other = company.create_key(f"--policy-file={company.write(policy(('Allow', 'ListBucket', 'homes')))}")
+    assert other["user"] in ann.get(KEYS).text
+    assert ann.post(KEYS, action="revoke", id=other["user"]).status == 404
+    assert "You have not created any keys" in company.sign_in(other).get(KEYS).text
+
+
+def sign_in_with_policy(company, user, *statements):
+    company.do("user", "create", user, "--no-create-buckets")
+    document = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", **entry} for entry in statements]}
+    company.do("policy", "set", user, company.write(json.dumps(document)))
+    company.do("policy", "attach", user, f"--user={user}")
+    return company.sign_in(company.create_key(user=user))
+
+
+def test_user_creates_and_deletes_the_buckets_that_their_policy_names(company):
+    eva = sign_in_with_policy(company, "eva", {"Action": "s3:*", "Resource": "arn:aws:s3:::${aws:username}-*"})
+    assert "Create bucket" in eva.get("/ui/buckets").text
+    assert [eva.post("/ui/buckets", action="create", name=name).status for name in ("other", "", "a/b")] == [
+        403,
+        400,
+        400,
+    ]
+    page = eva.post("/ui/buckets", action="create", name="eva-notes").json["go_to"]
+    assert "Delete bucket" in eva.get(page).text
+    assert eva.post(page, action="delete-bucket").status == 200
+    assert eva.get(page).status == 404
+
+
+def test_empty_home_folder_is_found_when_the_top_level_may_be_listed(company):
+    listing = {"Action": "s3:ListBucket", "Resource": "arn:aws:s3:::homes"}
+    ida = sign_in_with_policy(
+        company,
+        "ida",
+        {**listing, "Condition": {"StringEquals": {"s3:prefix": [""], "s3:delimiter": ["/"]}}},
+        {**listing, "Condition": {"StringLike": {"s3:prefix": "${aws:username}/*"}}},
+        {"Action": "s3:*", "Resource": "arn:aws:s3:::homes/${aws:username}/*"},
+    )
+    for page in ("/ui/buckets", HOMES):
+        assert f"{HOMES}?prefix=ida%2F" in ida.get(page).links
+    assert "Create bucket" not in ida.get("/ui/buckets").text
 
 
 def test_changes_need_the_csrf_token(ann):

@@ -15,6 +15,7 @@ from dwd.base.escaping import escape_invisible, escape_lines
 from dwd.base.failovers import describe_partition
 from dwd.base.manual import help_command
 from dwd.base.quantities import format_exact_bytes
+from dwd.base.seen import hash_seen
 from dwd.base.step_titles import step_title
 from dwd.base.units import (
     counted,
@@ -22,6 +23,7 @@ from dwd.base.units import (
     format_bytes,
     format_duration,
     format_instant,
+    format_period,
     format_time,
     format_time_left,
     join_first_few,
@@ -150,6 +152,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "exact_bytes": format_exact_bytes,
     "fill_tone": fill_tone,
     "first_few": join_first_few,
+    "hash": hash_seen,
     "json_rows": json_rows,
     "left": _wrap_with_none_as_dash(format_time_left),
     "marked": render_markdown,
@@ -158,6 +161,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "optional": get_optional_field,
     "owner": lambda name: "(system)" if name == STS_USER else name,
     "percent": percent,
+    "period": format_period,
     "prose": render_message,
     "step_title": step_title,
     "partition_in_words": describe_partition,

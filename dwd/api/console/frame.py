@@ -61,7 +61,7 @@ class Frame:
 
     async def page(self, page: Page, view: View, session: Session, values: Values, parts: dict[str, Markup]) -> Markup:
         """Renders a whole page. `values` are its template macro's arguments, and `parts` is the HTML of its parts."""
-        wrap = Markup('<div class="part" id="part-{0}" sse-swap="part-{0}">{1}</div>')
+        wrap = Markup('<div class="part" id="part-{0}">{1}</div>')
         placed = {name: wrap.format(name, html) for name, html in parts.items()}
         content = await self._renderer.render(page.template, "page", values, view=view, parts=placed)
         query = {name: view.arguments[name] for name in page.query}

@@ -9,6 +9,8 @@ SIGN_IN = f"{ROOT}/sign-in"
 SIGN_OUT = f"{ROOT}/sign-out"
 FILES = f"{ROOT}/files"
 """Whoever signs in on the way to this path does so as a user, even with an operator's role."""
+SESSION = f"{ROOT}/session"
+"""Answers 204 while the session lasts."""
 LIVE = f"{ROOT}/live"
 STATIC = f"{ROOT}/static/"
 

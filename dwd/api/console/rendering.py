@@ -17,9 +17,11 @@ from markupsafe import Markup
 from dwd.api.console.formats import FILTERS, url, with_query
 from dwd.api.console.options import STATIC
 from dwd.api.console.page import Values
+from dwd.api.console.remedies import find_remedies
 from dwd.api.points import CONSOLE_PAGES
 from dwd.base.escaping import escape_lines
 from dwd.base.frozen import frozen
+from dwd.base.loss_outcomes import describe_lost_domains, describe_outcome
 from dwd.base.redundancy import describe_single_copies
 from dwd.runtime.pinned_package import read_folder
 
@@ -56,7 +58,13 @@ class Renderer:
         )
         self._templates.filters.update(FILTERS)
         self._templates.globals.update(
-            url=url, with_query=with_query, static=self._build_static_url, single_copies=describe_single_copies
+            url=url,
+            with_query=with_query,
+            static=self._build_static_url,
+            single_copies=describe_single_copies,
+            find_remedies=find_remedies,
+            describe_loss=describe_lost_domains,
+            describe_outcome=describe_outcome,
         )
         self._templates.globals["ui"] = self._templates.get_template("ui.html").module
 

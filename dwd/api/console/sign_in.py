@@ -159,5 +159,8 @@ def parse_return_url(cookie: str) -> str:
 
 def _make_bad_credentials_error() -> Unauthenticated:
     """Returns the same error for every cause, so that an attacker learns nothing."""
-    hint = "enter the name of a valid token as the user, and its secret as the key"
+    hint = (
+        "enter the name of a valid token as the user, and its secret as the key. "
+        "An S3 access key works only if the node's dwd.toml has `[console] users = true`"
+    )
     return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

@@ -11,7 +11,6 @@ Invariant: without a session, only the static files and the sign-in pages are se
 from __future__ import annotations
 
 import asyncio
-import json
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -22,19 +21,23 @@ from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
-from dwd.api.console.formats import format_sentence, with_query
+from dwd.api.console.formats import with_query
 from dwd.api.console.frame import CLUSTER, FRAME, Frame, load_with_timeout, sanitize_error
 from dwd.api.console.live import Live
-from dwd.api.console.options import FILES, LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
-from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
+from dwd.api.console.options import FILES, LIVE, ROOT, SESSION, SIGN_IN, SIGN_OUT, STATIC
+from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, Values, View
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.replies import (
     FORM_BYTES_MAX,
     LARGE_FORM_BYTES_MAX,
+    build_done_reply,
     build_error_reply,
+    build_message_reply,
+    build_sign_out_reply,
+    find_action,
     html_reply,
-    json_reply,
     read_form,
+    wants_json,
 )
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
@@ -47,7 +50,7 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.core.head import parse_query
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
-from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied, Unauthenticated
 from dwd.net.middleware.request import Effect, Request
 from dwd.runtime.files import Buffer
 
@@ -158,17 +161,19 @@ class Site:
             return await self._serve_stream(incoming, session, head.query.get("page", ""))
         if path == SIGN_OUT and not reads:
             self._end_session(session, SIGNED_OUT)
-            removal = browsers.session_cookie(self._options, "", incoming.secure)
-            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **removal})
+            return build_sign_out_reply(self._options, incoming)
         self.sessions.touch(session)
+        if path == SESSION and reads:
+            return Reply(status=204)
         target, view = self._find_route(incoming, session, "GET" if reads else head.method, path, head.query)
         if isinstance(target, TransferRoute):
             return await self._serve_transfer(
                 target, Transfer(view=view, headers=head.headers, body=incoming.body), session
             )
-        return (
-            await self._serve_page(target, view, session) if reads else await self._run_action(target, view, incoming)
-        )
+        if not reads:
+            return await self._run_action(target, view, incoming)
+        values = await _load_values(target, view)
+        return Reply(status=204) if wants_json(incoming) else await self._serve_page(target, view, session, values)
 
     async def _authorize_visit(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
         """Runs the page request through the middleware. The page's admin API calls are checked separately."""
@@ -212,8 +217,7 @@ class Site:
         self.sessions.end(session, why)
         self.live.wake_streams()
 
-    async def _serve_page(self, page: Page, view: View, session: Session) -> Reply:
-        values = await load_with_timeout(page.load(view)) if page.load is not None else {}
+    async def _serve_page(self, page: Page, view: View, session: Session, values: Values) -> Reply:
         parts = _list_parts(page)
         rendered = await asyncio.gather(*(self.live.render_initial(owner, part, view) for owner, part in parts))
         by_name = {part.name: html for (_, part), html in zip(parts, rendered, strict=True)}
@@ -230,15 +234,30 @@ class Site:
 
     async def _run_action(self, page: Page, view: View, incoming: MountRequest) -> Reply:
         form = await read_form(incoming, LARGE_FORM_BYTES_MAX if page.has_large_forms else FORM_BYTES_MAX)
-        if (action := page.actions.get(form["action"])) is None:
-            raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
+        action = find_action(page.actions, form)
+        if "shown" in form:
+            await self._require_unchanged(page, view, form["shown"])
         try:
             done = await action(view, form)
         finally:  # an action that failed may have changed something too
             self._refresh_after_change()
         _log.info("console action", who=str(view.peer), page=view.path, action=form["action"])
-        secret = {"secret": done.secret} if done.secret else {}
-        return json_reply({"message": done.message, "go_to": done.go_to, **secret})
+        return build_done_reply(done)
+
+    async def _require_unchanged(self, page: Page, view: View, shown: str) -> None:
+        """Raises Conflict unless the page still has the form whose hash is `shown`. See `edit_form` in ui.html.
+
+        Hazard: a change that arrives between this check and the action is overwritten. So a form that decides access
+        passes a `seen` to the admin API instead.
+        """
+        self._api.forget()
+        parts = {part.name: "" for part in page.parts}
+        html = await self._renderer.render(
+            page.template, "page", await _load_values(page, view), view=view, parts=parts
+        )
+        if f'name="shown" value="{shown}"' not in html:
+            message = "nothing was saved: this has changed since the page was loaded"
+            raise Conflict("meta.document_changed", message, hint="reload the page, and repeat your change")
 
     async def _serve_transfer(self, route: TransferRoute, transfer: Transfer, session: Session) -> Reply:
         reply = await route.handle(transfer)
@@ -273,11 +292,8 @@ class Site:
         A request from the page's scripts gets JSON. A page load gets an error page, or a redirect to the sign-in page.
         """
         head = incoming.head
-        if head.method not in {"GET", "HEAD"} or head.raw_path == LIVE:
-            message = " ".join(filter(None, map(format_sentence, (error.message, error.hint))))
-            return build_error_reply(
-                incoming, error, json.dumps({"message": message, "code": error.code}), "application/json"
-            )
+        if wants_json(incoming) or head.raw_path == LIVE:
+            return build_message_reply(incoming, error, error)
         if isinstance(error, Unauthenticated):
             url = f"{head.raw_path}?{head.raw_query}".removesuffix("?")
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=url if url != ROOT else "")})
@@ -289,6 +305,10 @@ class Site:
         )
         title = build_problem_document(error, "", for_operator=True)["title"]
         return build_error_reply(incoming, error, await self._frame.error(error, title, viewer))
+
+
+async def _load_values(page: Page, view: View) -> Values:
+    return await load_with_timeout(page.load(view)) if page.load is not None else {}
 
 
 def _list_parts(page: Page) -> list[tuple[Page, Part]]:

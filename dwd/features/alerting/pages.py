@@ -10,6 +10,7 @@ from dwd.api.console.pages.overview import acknowledge
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_MS, format_duration
+from dwd.features.alerting.rules.table import all_rules
 
 OPEN_MAX = 200
 RESOLVED_MAX = 20
@@ -45,7 +46,8 @@ async def _load_rules(view: View) -> Values:
 
 
 async def _load_alert(view: View) -> Values:
-    return {"found": await view.read("Alerts/GetAlert", id=view.arguments["alert"])}
+    reply = await view.read("Alerts/GetAlert", id=view.arguments["alert"])
+    return {"found": reply, "advice": next((rule for rule in all_rules() if rule.name == reply.alert.rule), None)}
 
 
 async def _load_alert_page(view: View) -> Values:

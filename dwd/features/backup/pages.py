@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -14,16 +15,22 @@ from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.lists import ROWS, paginate
 from dwd.api.console.pages.trends import build_trend_part
 from dwd.api.s3.exchange import Reply
+from dwd.base.numbers import parse_number
 
 RUNS_LISTED = 20
 MARGIN_SECONDS_MIN = 600
+_NEEDED_BY = re.compile(r"\(needed by b(\d+)(?: to b(\d+))?")
+"""Matches the backups that a verification names in a finding."""
 
 
 async def _load_policies(view: View) -> Values:
-    policies, repositories = await asyncio.gather(
-        view.read("Backups/ListBackupPolicies"), view.read("Repositories/ListRepositories")
+    policies, repositories, jobs = await asyncio.gather(
+        view.read("Backups/ListBackupPolicies"),
+        view.read("Repositories/ListRepositories"),
+        view.read("Jobs/ListJobs", kind="backup.run", limit=ROWS),
     )
     return {
+        "states": {job.job: job.state for job in jobs.jobs},
         "rows": sorted(policies.policies, key=lambda row: (not row.alarms, row.name))[:ROWS],
         "repositories": sorted(repositories.repositories, key=lambda row: (not row.alarms, row.name))[:ROWS],
     }
@@ -36,6 +43,7 @@ async def _load_drills(view: View) -> Values:
     newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda pair: -pair[1].began_unix_ms)
     return {
         "found": listing,
+        "repositories": [row.name for row in (await view.read("Repositories/ListRepositories")).repositories],
         "rto": drill_graph(runs, "rto_seconds"),
         "rpo": drill_graph(runs, "rpo_seconds"),
         "runs": newest[:RUNS_LISTED],
@@ -58,7 +66,22 @@ def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
 
 async def _load_backups(view: View) -> Values:
     listing = await view.read("Repositories/ListBackups", name=view.arguments["repo"])
-    return {"found": listing, "shown": paginate(view, listing.backups[::-1])}
+    repositories = (await view.read("Repositories/ListRepositories")).repositories
+    repository = next((row for row in repositories if row.name == view.arguments["repo"]), None)
+    findings = [finding for work in repository.upkeep for finding in work.findings] if repository else []
+    shown = paginate(view, listing.backups[::-1])
+    damage = {row.backup: _find_damage(row.backup, findings) for row in shown.rows}
+    return {"found": listing, "shown": shown, "repository": repository, "damage": damage}
+
+
+def _find_damage(backup: str, findings: Sequence[str]) -> str:
+    """Returns the first finding that names the backup, alone or in a range, or an empty string."""
+    number = parse_number(backup.removeprefix("b")) or 0
+    for finding in findings:
+        match = _NEEDED_BY.search(finding)
+        if finding.startswith(f"{backup} ") or (match and int(match[1]) <= number <= int(match[2] or match[1])):
+            return finding
+    return ""
 
 
 async def _load_report(view: View) -> Values:

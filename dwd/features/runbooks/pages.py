@@ -92,7 +92,7 @@ PAGES = (
         path="/ui/runbooks/runs/{job}",
         title="Run {job}",
         template="run.html",
-        parts=(Part(name="steps", load=_load_run, seconds=3),),
+        parts=(Part(name="steps", load=_load_run, seconds=3, personal=True),),
         actions={"approve": _approve_or_reject_step, "refuse": _approve_or_reject_step, "answer": _answer, **STEERING},
         files=("pages.css",),
     ),

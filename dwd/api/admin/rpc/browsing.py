@@ -209,7 +209,7 @@ def link_id_of_url(url: str) -> str:
     return link_id(url.rpartition("=")[2])
 
 
-async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> None:
+async def revoke_share_link(context: AdminContext, link: str, *, by: str, limit: int = REVOKED_MAX) -> None:
     """Revokes the link with this id in all regions. Raises InvalidArgument or Busy."""
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "run `dwctl events --kind object.shared` to list link ids"
@@ -219,11 +219,11 @@ async def revoke_share_link(context: AdminContext, link: str, *, by: str) -> Non
         context.clock.unix_ms(),
     )
     await records.trim(0, spare=lambda revocation: revocation.until_unix_ms > now_ms)
-    if len([entry async for entry in records.each() if entry.name != link]) >= REVOKED_MAX:
+    if len([entry async for entry in records.each() if entry.name != link]) >= limit:
         hint = "run `dwctl key disable` to disable the key that signed the links"
         raise Busy(
             "share.too_many_revoked",
-            f"limit reached: {REVOKED_MAX} links were revoked in the last seven days",
+            f"limit reached: {limit} links were revoked in the last seven days",
             hint=hint,
         )
     event = RecordEvent(kind="object.unshared", text=f"link {link} was revoked", about=(), by=by)

@@ -25,6 +25,7 @@ from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
+from dwd.meta.trash.settings import trash_seconds
 from dwd.meta.usage import iter_bucket_usage
 from dwd.meta.view import BUCKETS_A_TURN, ControlView
 from dwd.net.keys.access_keys import AccessKey
@@ -325,6 +326,7 @@ def _describe_bucket(info: BucketInfo, context: AdminContext) -> pb.Bucket:
         compression=info.compression,
         encryption=keys.encryption_name(info.encryption),
         named_key=info.encryption.named_key,
+        trash_seconds=trash_seconds(context.meta.view.topology(), info.name),
     )
 
 

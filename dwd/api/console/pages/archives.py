@@ -18,11 +18,11 @@ from contextlib import AsyncExitStack, aclosing
 from io import RawIOBase
 from posixpath import splitext
 from typing import Any
-from zipfile import ZipFile, ZipInfo
+from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.pages.downloads import attachment_headers
-from dwd.api.console.pages.listing import ListKeys
+from dwd.api.console.pages.listing import ListKeys, fold_name
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.limits import LIST_PAGE_MAX
@@ -101,12 +101,15 @@ async def _list_into(entries: list[Any], list_keys: ListKeys) -> None:
 
 
 def _choose_names(paths: Sequence[str]) -> list[str]:
-    """Returns a safe name for each path. A file gets a number if another file or a folder has its name."""
+    """Returns a safe name for each path. A file gets a number if another file or a folder has its name.
+
+    Names are compared without case and in one normal form, as on Windows and macOS.
+    """
     cleaned = []
     for path in paths:
         *folders, name = path.split("/")
         cleaned.append("/".join([*(_UNSAFE.sub("_", part) for part in folders), name and _UNSAFE.sub("_", name)]))
-    ordered, names, copies = sorted(cleaned), dict[str, None](), Counter[str]()
+    ordered, names, copies = sorted(map(fold_name, cleaned)), dict[str, str](), Counter[str]()
 
     def is_folder(name: str) -> bool:
         index = bisect_left(ordered, f"{name}/")
@@ -114,11 +117,11 @@ def _choose_names(paths: Sequence[str]) -> list[str]:
 
     for wanted in cleaned:
         name, (stem, suffix) = wanted, splitext(wanted)
-        while name in names or is_folder(name):
-            copies[wanted] += 1
-            name = f"{stem} ({copies[wanted]}){suffix}"
-        names[name] = None
-    return list(names)
+        while fold_name(name) in names or is_folder(fold_name(name)):
+            copies[fold_name(wanted)] += 1
+            name = f"{stem} ({copies[fold_name(wanted)]}){suffix}"
+        names[fold_name(name)] = name
+    return list(names.values())
 
 
 async def _write_archive(
@@ -167,6 +170,8 @@ def _describe_file(name: str, size: int, modified_unix_ms: int) -> ZipInfo:
         name += "(folder marker)"
     seconds = min(max(modified_unix_ms // 1_000, _ZIP_SECONDS_MIN), _ZIP_SECONDS_MAX)
     info = ZipInfo(name, time.gmtime(seconds)[:6])
+    info.compress_type = ZIP_DEFLATED  # Java's ZipInputStream refuses a stored entry whose size follows its data
+    info._compresslevel = 0  # type: ignore[attr-defined]  # noqa: SLF001 - public only from Python 3.13
     info.file_size = size  # ZipFile chooses ZIP64 by it
     info.external_attr = (stat.S_IFDIR | 0o755 if info.is_dir() else stat.S_IFREG | 0o644) << 16
     info.extra = struct.pack("<2sHBL", b"UT", 5, 1, seconds)  # the extended timestamp, which is free of time zones

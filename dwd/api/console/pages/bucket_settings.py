@@ -48,6 +48,9 @@ async def _set_object_lock(view: View, form: Arguments) -> Done:
     if form["mode"]:
         retention = element("Mode", form["mode"].upper()) + element("Days", form.number("days"))
         parts.append(f"<Rule><DefaultRetention>{retention}</DefaultRetention></Rule>")
+    elif form["days"].strip():
+        hint = "choose governance or compliance, or clear the days to keep nothing by default"
+        raise make_form_error("the days need a mode of retention", hint)
     await _store_configuration(view, "object-lock", document("ObjectLockConfiguration", *parts).decode())
     return _confirm_saved(view, "Object Lock")
 

@@ -50,6 +50,12 @@ async def _load_buckets(view: View) -> Values:
     return {"rows": rows, "counted": counted, "later": later, "public": public, **await load_protection(view, rows)}
 
 
+async def _load_deleted(view: View) -> Values:
+    page = await view.read("Trash/ListTrashBuckets", after=view.arguments["deleted_after"])
+    later = with_query(view.path, deleted_after=page.next_after) if page.next_after else ""
+    return {"rows": [bucket for bucket in page.buckets if bucket.deleted_unix_ms], "later": later}
+
+
 async def read_access(view: View, bucket: str) -> Any:
     """Returns the reply of ShowAccess, or None if it fails, for example because the policy denies the call."""
     try:
@@ -84,11 +90,21 @@ async def load_bucket_heading(view: View) -> Values:
 
     Other problems with the bucket are reported by the part of the page that lists its objects.
     """
-    name, prefix = view.arguments["bucket"], view.arguments["prefix"]
+    bucket = await _find_bucket(view)
+    return {
+        "bucket": bucket,
+        "folder": get_folder(view.arguments["prefix"]),
+        "public": await _is_public(view, bucket.name),
+    }
+
+
+async def _find_bucket(view: View) -> Any:
+    name = view.arguments["bucket"]
     listing = await view.read("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
     if not listing.buckets or listing.buckets[0].name != name:
-        raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
-    return {"bucket": listing.buckets[0], "folder": get_folder(prefix), "public": await _is_public(view, name)}
+        hint = "if it was deleted, `dwctl trash list` shows what can be restored"
+        raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint=hint)
+    return listing.buckets[0]
 
 
 async def _list_keys(view: View, after: str, after_version: str, limit: int, *, delimiter: str = "/") -> Listing:
@@ -104,13 +120,14 @@ async def _list_keys(view: View, after: str, after_version: str, limit: int, *, 
 
 
 async def _load_object_listing(view: View) -> Values:
-    rows = await load_rows(view.path, view.arguments, partial(_list_keys, view))
+    shown = await load_rows(view.path, view.arguments, partial(_list_keys, view))
     configuration = await view.read("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
     return {
         "versioning": configuration.versioning,
         "encode_selection": encode_selection,
         "folder": get_folder(view.arguments["prefix"]),
-        **rows,
+        "shown": shown,
+        "trash_seconds": (await _find_bucket(view)).trash_seconds,
     }
 
 
@@ -180,8 +197,11 @@ PAGES = (
         title="Buckets",
         template="buckets.html",
         section=Section.DATA,
-        query=("after", "from"),
-        parts=(Part(name="buckets", load=_load_buckets, seconds=None),),
+        query=("after", "from", "deleted_after"),
+        parts=(
+            Part(name="buckets", load=_load_buckets, seconds=None),
+            Part(name="deleted", load=_load_deleted, seconds=None),
+        ),
         actions={"create": _create_bucket},
         files=("pages.css",),
     ),

@@ -1,6 +1,7 @@
 """Pages, sorts and filters the listing of a folder, for operators and for users.
 
-Keys are stored in the order of their names. Any other order, and a filter, need a scan, which SCANNED_MAX bounds.
+Keys are stored in the order of their names. To put folders first, sort, filter or count, a page scans a batch of at
+most SCANNED_MAX entries.
 """
 
 from __future__ import annotations
@@ -12,15 +13,16 @@ from unicodedata import normalize
 
 from dwd.api.console.formats import with_query
 from dwd.api.console.forms.fields import make_form_error
-from dwd.api.console.page import Arguments, Values
+from dwd.api.console.page import Arguments
+from dwd.api.console.pages.lists import ListPage
 from dwd.api.console.pages.selection import SELECTED_MAX
 from dwd.base.frozen import frozen
 from dwd.base.limits import LIST_PAGE_MAX
 
 SCANNED_MAX = 5_000
-QUERY = ("prefix", "show", "filter", "sort", "after", "after_version", "skip")
+QUERY = ("prefix", "show", "filter", "sort", "after", "after_version", "passed", "skip")
 _SORT_KEYS: dict[str, Callable[[Any], Any]] = {
-    "name": lambda entry: _fold(entry.key),
+    "name": lambda entry: fold_name(entry.key),
     "size": lambda entry: entry.size,
     "modified": lambda entry: entry.modified_unix_ms,
 }
@@ -45,28 +47,38 @@ def get_folder(prefix: str) -> str:
     return prefix[: prefix.rfind("/") + 1]
 
 
-async def load_rows(path: str, arguments: Arguments, list_keys: ListKeys) -> Values:
-    """Returns the rows that the URL asks for, and the links to other pages. Raises InvalidArgument."""
+async def load_rows(path: str, arguments: Arguments, list_keys: ListKeys, granted: Sequence[str] = ()) -> ListPage:
+    """Returns the folders and entries that the URL asks for. Raises InvalidArgument.
+
+    `passed` in the URL counts the rows of earlier batches. The folders on the way to `granted` are shown even if empty.
+    """
     if arguments["sort"] and arguments["sort"].removeprefix("-") not in _SORT_KEYS:
         raise make_form_error("the listing cannot be sorted in this way", "sort by name, size or modified")
     kept = {name: arguments[name] for name in ("prefix", "show", "filter", "sort")}
-    after, after_version, skip = arguments["after"], arguments["after_version"], arguments.number("skip")
-    scans = bool(arguments["sort"] or arguments["filter"])
-    listing = await (_scan(list_keys, after, after_version) if scans else list_keys(after, after_version, SELECTED_MAX))
-    rows, later = _arrange(listing, arguments), ""
-    skip = min(skip, max(0, len(rows) - 1) // SELECTED_MAX * SELECTED_MAX)  # the last page may have been deleted
-    end = skip + SELECTED_MAX
-    if end < len(rows):
-        later = with_query(path, **kept, after=after, after_version=after_version, skip=end)
+    batch = {name: arguments[name] for name in ("after", "after_version", "passed")}
+    listing = await _scan(list_keys, batch["after"], batch["after_version"])
+    rows, passed = _arrange(listing, arguments, () if batch["after"] else granted), arguments.number("passed")
+    last = max(0, len(rows) - 1) // SELECTED_MAX * SELECTED_MAX
+    skip = min(arguments.number("skip"), last)  # the last page may have been deleted
+    shown, earlier, later = rows[skip : skip + SELECTED_MAX], "", ""
+    if skip:
+        earlier = with_query(path, **kept, **batch, skip=max(0, skip - SELECTED_MAX) or "")
+    elif batch["after"]:
+        earlier = with_query(path, **kept)
+    if skip + SELECTED_MAX < len(rows):
+        later = with_query(path, **kept, **batch, skip=skip + SELECTED_MAX)
     elif listing.next_key:
-        later = with_query(path, **kept, after=listing.next_key, after_version=listing.next_version)
-    return {
-        "prefixes": [row for row in rows[skip:end] if isinstance(row, str)],
-        "objects": [row for row in rows[skip:end] if not isinstance(row, str)],
-        "first": with_query(path, **kept) if after or skip else "",
-        "later": later,
-        "scan_limit": SCANNED_MAX if scans and (after or listing.next_key) else 0,
-    }
+        cursor = {"after": listing.next_key, "after_version": listing.next_version}
+        later = with_query(path, **kept, **cursor, passed=passed + len(rows))
+    total = f"{'at least ' if listing.next_key else ''}{passed + len(rows):,}"
+    return ListPage(
+        rows=shown,
+        caption=f"{passed + skip + 1:,} to {passed + skip + len(shown):,} of {total}" if shown else "",
+        earlier=earlier,
+        later=later,
+        batch_size=SCANNED_MAX if batch["after"] or listing.next_key else 0,
+        back="Previous page" if skip else "First page",
+    )
 
 
 async def _scan(list_keys: ListKeys, after: str, after_version: str) -> Listing:
@@ -82,18 +94,28 @@ async def _scan(list_keys: ListKeys, after: str, after_version: str) -> Listing:
     return Listing(prefixes=prefixes, entries=entries, next_key=after, next_version=after_version)
 
 
-def _arrange(listing: Listing, arguments: Arguments) -> list[Any]:
-    """Returns the matching folders, and then the entries. A key's versions stay together, and sort by the newest."""
-    start, wanted = len(get_folder(arguments["prefix"])), _fold(arguments["filter"])
-    column, descends = arguments["sort"].removeprefix("-"), arguments["sort"].startswith("-")
-    folders = [prefix for prefix in listing.prefixes if wanted in _fold(prefix[start:])]
-    by_key = groupby(listing.entries, lambda entry: entry.key)
-    groups = [list(versions) for key, versions in by_key if wanted in _fold(key[start:])]
+def _arrange(listing: Listing, arguments: Arguments, granted: Sequence[str]) -> list[Any]:
+    """Returns the matching folders, and then the entries. A key's versions stay together, and sort by the newest.
+
+    The empty object that marks the folder itself is listed only among the versions.
+    """
+    prefix, wanted = arguments["prefix"], fold_name(arguments["filter"])
+    folder, column, descends = (
+        get_folder(prefix),
+        arguments["sort"].removeprefix("-"),
+        arguments["sort"].startswith("-"),
+    )
+    start = len(folder)
+    names = {*listing.prefixes, *(own[: own.index("/", start) + 1] for own in granted if own.startswith(prefix))}
+    folders = sorted(name for name in names if wanted in fold_name(name[start:]))
+    entries = (entry for entry in listing.entries if entry.key != folder or entry.size or arguments["show"])
+    by_key = groupby(entries, lambda entry: entry.key)
+    groups = [list(versions) for key, versions in by_key if wanted in fold_name(key[start:])]
     if column:
-        folders.sort(key=_fold, reverse=descends and column == "name")
+        folders.sort(key=fold_name, reverse=descends and column == "name")
         groups.sort(key=lambda versions: _SORT_KEYS[column](versions[0]), reverse=descends)
     return [*folders, *(entry for versions in groups for entry in versions)]
 
 
-def _fold(name: str) -> str:
+def fold_name(name: str) -> str:
     return normalize("NFC", name).casefold()

@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
-from typing import Any
+from typing import Any, Protocol
 
 from dwd.api.console.formats import with_query
-from dwd.api.console.page import View
+from dwd.api.console.page import Arguments
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 
 ROWS = 50
 """The number of table rows per page."""
+
+
+class Address(Protocol):
+    """The URL of a request, in either console."""
+
+    @property
+    def path(self) -> str: ...
+    @property
+    def arguments(self) -> Arguments: ...
 
 
 @frozen
@@ -22,9 +31,12 @@ class ListPage:
     caption: str
     earlier: str
     later: str
+    back: str = "Previous page"
+    batch_size: int = 0
+    """If the list is too long to be sorted as a whole, how many rows are sorted at a time."""
 
 
-def paginate(view: View, rows: Sequence[Any], *kept: str) -> ListPage:
+def paginate(view: Address, rows: Sequence[Any], *kept: str) -> ListPage:
     """Returns one page of `rows`, starting at the offset in the `skip` query parameter.
 
     The links to adjacent pages preserve the query parameters named in `kept`.

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 from dwd.api.console.formats import with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import download
@@ -63,16 +61,11 @@ async def _download(transfer: Transfer) -> Reply:
     return await download(place["key"], view.stream("Admin/GetObject", **place, version=view.arguments["version"]))
 
 
-async def _create_shared_link(transfer: Transfer) -> Reply:
-    """Creates a shared link and returns it as JSON. The link is a secret, so no page has it in its URL or HTML."""
-    view, arguments = transfer.view, transfer.view.arguments
-    spec = {"seconds": arguments.number("seconds"), "endpoint": arguments["endpoint"]}
+async def _share(view: View, form: Arguments) -> Done:
+    spec = {"seconds": form.number("seconds"), "endpoint": form["endpoint"].strip()}
     link = await view.call("Browsing/ShareObject", **_get_bucket_and_key(view), **spec)
     note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until key {link.access_key} is disabled."
-    note += f" Run `dwctl object unshare {link.link_id}` to revoke it."
-    return Reply(
-        headers={"Content-Type": "application/json"}, body=json.dumps({"url": link.url, "note": note}).encode()
-    )
+    return Done(message=f"{note} Run `dwctl object unshare {link.link_id}` to revoke it.", secret=link.url)
 
 
 PAGES = (
@@ -86,18 +79,12 @@ PAGES = (
             Part(name="facts", load=_load_metadata, seconds=None, personal=True),
             Part(name="versions", load=_load_versions, seconds=None, personal=True),
         ),
-        actions={"restore": _restore_version},
+        actions={"restore": _restore_version, "share": _share},
         transfers=(
             TransferRoute(
                 method="GET", path="/ui/buckets/{bucket}/download", query=("key", "version"), handle=_download
             ),
-            TransferRoute(
-                method="POST",
-                path="/ui/buckets/{bucket}/share",
-                query=("key", "seconds", "endpoint"),
-                handle=_create_shared_link,
-            ),
         ),
-        files=("pages.css", "share.js", "preview.js", "pdf-check.js"),
+        files=("pages.css", "preview.js", "pdf-check.js"),
     ),
 )

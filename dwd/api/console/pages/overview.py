@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
+from dwd.api.admin.rpc.protection import identify_file_system
 from dwd.api.console.graph import Graph, Line
 from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.options import ROOT
@@ -109,12 +110,17 @@ async def _load_capacity(view: View) -> Values:
     )
     serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
     devices = [device for device in serving if device.total_bytes]
-    total = sum(device.total_bytes for device in devices)
-    free = sum(device.free_bytes + device.trash_bytes for device in devices)
+    file_systems = {identify_file_system(device): device for device in devices}.values()
+    total = sum(device.total_bytes for device in file_systems)
+    free = sum(device.free_bytes for device in file_systems) + sum(device.trash_bytes for device in devices)
     fullest = min(
         devices, key=lambda device: (device.free_bytes + device.trash_bytes) / device.total_bytes, default=None
     )
-    trends = [decline_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
+    sharers = {device.node for device in devices} - {device.node for device in file_systems}
+    repeated = {node.name for node in status.nodes if node.id in sharers}
+    trends = [
+        decline_per_second(values, HOUR_SECONDS) for node, values in past.series(0).items() if node not in repeated
+    ]
     falls = [fall for fall in trends if fall is not None]
     fall = sum(falls) if falls else None
     full_in = free / fall if fall is not None and fall > 0 and free / fall <= FORECAST_SECONDS_MAX else None

@@ -1,4 +1,4 @@
-// What every page does: forms, messages, local and relative times, the menu and the theme.
+// What every page does: messages, local and relative times, the menu and the theme.
 "use strict";
 {
   const THEMES = ["system", "light", "dark"];
@@ -8,7 +8,7 @@
   function toast(text, failed = false) {
     const one = document.createElement("button");
     one.className = `notice ${failed ? "bad" : "good"}`;
-    one.textContent = text.replaceAll("`", "");
+    one.textContent = localizeTimes(text).replaceAll("`", "");
     one.title = "Dismiss";
     one.onclick = () => one.remove();
     document.getElementById("toasts").replaceChildren(one);
@@ -30,35 +30,6 @@
 
   window.dwd = { toast, csrfToken, counted, localizeTimes };
 
-  document.addEventListener("htmx:configRequest", ({ detail }) => (detail.headers["X-CSRF-Token"] = csrfToken));
-  document.addEventListener("htmx:beforeSwap", ({ detail }) => {
-    if (detail.xhr) Object.assign(detail, { shouldSwap: false, isError: false }); // an action's answer is a message
-  });
-  document.addEventListener("htmx:afterRequest", ({ detail: { xhr, elt } }) => {
-    if (xhr.status === 204) return;
-    if (xhr.getResponseHeader("Content-Type") !== "application/json") {
-      return toast("This node did not respond. Check whether the action took effect before you retry.", true);
-    }
-    const answer = JSON.parse(xhr.responseText);
-    if (!answer.go_to) toast(answer.message, xhr.status >= 400);
-    if (xhr.status >= 400) return;
-    elt.reset();
-    delete elt.dataset.edited;
-    if (answer.secret) {
-      const place = document.getElementById("secret");
-      place.querySelector("code").textContent = place.querySelector("button").dataset.copy = answer.secret;
-      place.hidden = false;
-      place.scrollIntoView({ block: "nearest" });
-    }
-    if (answer.go_to) {
-      sessionStorage.setItem("dwd-message", answer.message);
-      location.assign(answer.go_to);
-    }
-  });
-  document.addEventListener("input", ({ target: { form } }) => {
-    const edited = [...(form?.elements ?? [])].some((one) => "defaultValue" in one && one.value !== one.defaultValue);
-    form?.toggleAttribute("data-edited", edited);
-  });
   if (sessionStorage.getItem("dwd-message")) toast(sessionStorage.getItem("dwd-message"));
   sessionStorage.removeItem("dwd-message");
 
@@ -69,7 +40,7 @@
   });
 
   function showTimes() {
-    for (const time of document.querySelectorAll("time:not([title]), #share option:not([title])")) {
+    for (const time of document.querySelectorAll("time:not([title]), [name=seconds] option:not([title])")) {
       Object.assign(time, { title: time.textContent, textContent: localizeTimes(time.textContent) });
     }
     for (const one of document.querySelectorAll("time[data-relative]")) {
@@ -83,6 +54,16 @@
   document.addEventListener("dwd:swapped", showTimes);
   setInterval(showTimes, 5_000);
   showTimes();
+
+  // On a phone, a flowing table has no headings, so its cells are labeled.
+  function labelCells() {
+    for (const cell of document.querySelectorAll(".flowing td:not(.wrap, .narrow, .actions, [colspan])")) {
+      const heading = cell.closest("table").rows[0].cells[cell.cellIndex];
+      if (!heading.firstElementChild && !cell.parentElement.querySelector("[colspan]")) cell.dataset.label = heading.textContent;
+    }
+  }
+  document.addEventListener("dwd:swapped", labelCells);
+  labelCells();
 
   const menu = document.getElementById("menu-button");
   menu.onclick = () => (menu.ariaExpanded = String(menu.ariaExpanded !== "true"));

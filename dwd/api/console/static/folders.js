@@ -9,11 +9,8 @@
     let after = "";
     do {
       running.signal.throwIfAborted();
-      const options = { method: "POST", headers: { "X-CSRF-Token": dwd.csrfToken } };
-      const page = await fetch(`${address}&${new URLSearchParams({ ...query, after })}`, options)
-        .then((answer) => answer.json())
-        .catch(() => ({ message: "This node did not respond. Check the listing before you retry." }));
-      if (page.message) throw new Error(page.message);
+      const page = await dwd.request("POST", `${address}&${new URLSearchParams({ ...query, after })}`);
+      if (!page.ok) throw new Error(page.message);
       yield page;
       after = page.after;
     } while (after);
@@ -63,7 +60,7 @@
     await deleteFolder(target.dataset);
     running = null;
     stop.hidden = true;
-    document.dispatchEvent(new Event("dwd:deleted"));
+    document.dispatchEvent(new Event("dwd:changed"));
   });
   stop.onclick = () => running.abort(new Error("Stopped before the rest."));
   addEventListener("beforeunload", (event) => running && event.preventDefault());

@@ -1,13 +1,13 @@
-// Keeps the stream of a page's live parts open, and says when it is not. htmx swaps the parts in.
+// Keeps the stream of a page's live parts open, swaps them in, and says when the stream is lost.
 "use strict";
 {
   const SILENCE_MS = 12_000; // the node says something every five seconds
   const RETRY_MS = [1_000, 2_000, 4_000, 8_000];
   const WORDS = { connecting: "Connecting", live: "Live", paused: "Paused", lost: "Offline", ended: "Signed out" };
 
-  // Stands in for an EventSource. It notices silence, outlives errors, and rests while the tab is hidden:
+  // Wraps an EventSource. It notices silence, outlives errors, and rests while the tab is hidden:
   // a browser has only six connections to a node, and nobody looks at a hidden tab.
-  class Stream extends EventTarget {
+  class Stream {
     #url;
     #source = null;
     #timer = 0;
@@ -16,11 +16,11 @@
     #over = false;
 
     constructor(url) {
-      super();
       this.#url = url;
       document.addEventListener("visibilitychange", () => this.#open());
       addEventListener("pageshow", (event) => event.persisted && this.#open());
       addEventListener("pagehide", () => this.close());
+      document.addEventListener("dwd:changed", () => setTimeout(() => this.#offerWaiting()));
       addEventListener("online", () => this.#open());
       addEventListener("offline", () => this.#lose());
       this.#open();
@@ -40,7 +40,7 @@
       this.#source.addEventListener("beat", () => this.#hear());
       this.#source.addEventListener("stale", () => location.reload());
       this.#source.addEventListener("ended", (event) => this.#end(event.data));
-      for (const { id } of document.querySelectorAll("[sse-swap]")) {
+      for (const { id } of document.querySelectorAll(".part")) {
         this.#source.addEventListener(id, ({ data }) => this.#offer(id, data));
       }
       this.#watch();
@@ -56,15 +56,20 @@
       this.#failures = 0;
       this.#watch();
       show("live");
+      this.#offerWaiting();
+    }
+
+    #offerWaiting() {
       for (const [id, html] of waiting) this.#offer(id, html);
     }
 
     #offer(id, html) {
       const part = document.getElementById(id);
+      if (!part) return; // the session has ended
       waiting.set(id, html);
       if (isInUse(part)) return;
       waiting.delete(id);
-      keepingPlace(part, () => this.dispatchEvent(new MessageEvent(id, { data: html })));
+      keepingPlace(part, () => (part.innerHTML = html));
     }
 
     async #lose() {
@@ -75,19 +80,14 @@
       this.#timer = setTimeout(() => this.#open(), RETRY_MS[Math.min(this.#failures++, RETRY_MS.length - 1)]);
       // An EventSource does not tell why it failed. A node that was restarted has forgotten the session.
       const answer = await fetch(this.#url, { method: "HEAD", signal: AbortSignal.timeout(SILENCE_MS) }).catch(() => {});
-      if (answer?.status === 401) this.#end("the session has ended");
+      if (answer?.status === 401) this.#end();
     }
 
     #end(why) {
       this.#over = true;
       this.close();
-      show("ended", `${why[0].toUpperCase()}${why.slice(1)}. `);
-      const link = document.createElement("a");
-      link.href = location.pathname + location.search;
-      link.textContent = "Sign in again";
-      document.getElementById("outage").append(link);
-      document.querySelector(".content").replaceChildren();
-      document.getElementById("part-cluster").replaceChildren();
+      show("ended");
+      dwd.endSession(why);
     }
   }
 
@@ -105,15 +105,15 @@
   function isInUse(part) {
     const selection = getSelection();
     if (!selection.isCollapsed && part.contains(selection.anchorNode)) return true;
-    if (part.querySelector(":is(input, select, textarea):focus, .htmx-request, form[data-edited]")) return true;
-    return part.matches(":active");
+    if (part.querySelector(":is(input:not([type=checkbox]), select, textarea):focus, [aria-busy], [data-edited]")) return true;
+    return part.matches(":active, [data-edited]");
   }
 
   // Carries the focus, open details and the scrolling of tables over a swap.
   function keepingPlace(part, swap) {
     const all = (selector) => [...part.querySelectorAll(selector)];
-    const nameOf = (one) => `${one.getAttribute("href")} ${one.textContent} ${one.form?.innerHTML}`;
-    const stops = "a, button, summary, [tabindex]";
+    const nameOf = (one) => `${one.getAttribute("href")} ${one.textContent} ${one.value} ${one.form?.innerHTML}`;
+    const stops = "a, button, input, summary, [tabindex]";
     const focused = part.contains(document.activeElement) ? document.activeElement : null;
     const scrolled = all(".scroll").map((one) => [one.scrollLeft, one === focused]);
     const opened = all("details").map((one, at) => [one.id || at, one.open]);
@@ -128,5 +128,5 @@
     part.dispatchEvent(new Event("dwd:swapped", { bubbles: true }));
   }
 
-  htmx.createEventSource = (url) => new Stream(url);
+  if (document.body.dataset.live) new Stream(document.body.dataset.live);
 }

@@ -38,7 +38,8 @@
     if (!text) return [remark("This object is empty.")];
     if (text.includes("\0")) return [remark("Only images, PDF and text have a preview. Download this object to open it.")];
     const cut = isCut ? [remark(`These are the first ${TEXT_BYTES_MAX >> 10} KiB.`)] : [];
-    return [element("pre", { textContent: text, tabIndex: 0 }), ...cut];
+    const note = text.includes("\ufffd") ? [remark("Some of this text is not UTF-8, and is shown as \ufffd. A download has the exact bytes.")] : [];
+    return [...note, element("pre", { textContent: text, tabIndex: 0 }), ...cut];
   }
 
   // A blob: URL would have the console's origin if somebody opened the image in a tab. A data: URL has none.
@@ -57,12 +58,8 @@
   }
 
   async function render(address, signal) {
-    const answer = await fetch(address, { signal });
-    if (answer.redirected) return [remark("The session has ended. Reload the page to sign in again.")];
-    if (!answer.ok) {
-      const failure = new DOMParser().parseFromString(await answer.text(), "text/html").querySelector("[data-failure]");
-      return [remark(failure ? [...failure.querySelectorAll("p")].map((line) => line.textContent).join(" ") : `The preview failed with status ${answer.status}.`)];
-    }
+    const answer = await fetch(address, { signal, headers: { Accept: "application/json" } });
+    if (!answer.ok) return [remark(dwd.readAnswer(answer.status, await answer.text()).message)];
     const start = await dwd.readAtMost(answer.clone().body, TEXT_BYTES_MAX + 1), type = findType(start);
     if (!type) return renderText(start);
     const bytes = answer.headers.get("Content-Length") > FILE_BYTES_MAX ? null : await dwd.readAtMost(answer.body, FILE_BYTES_MAX + 1);
@@ -83,5 +80,5 @@
     target.disabled = false;
     card.scrollIntoView({ block: "nearest" });
   });
-  document.addEventListener("htmx:afterRequest", () => (card.hidden = true)); // another version may have been restored
+  document.addEventListener("dwd:changed", () => (card.hidden = true)); // another version may have been restored
 }

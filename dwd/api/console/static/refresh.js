@@ -11,23 +11,9 @@
       const old = document.getElementById(part.id);
       if (!old || old.querySelector("[data-edited]")) continue;
       old.replaceWith(part);
-      htmx.process(part);
     }
     document.dispatchEvent(new Event("dwd:swapped"));
   }
 
-  document.addEventListener("dwd:uploaded", refresh);
-  document.addEventListener("dwd:deleted", refresh);
-  document.addEventListener("htmx:afterRequest", async ({ detail: { xhr, requestConfig } }) => {
-    if (xhr.getResponseHeader("Content-Type") !== "application/json") return;
-    let answer = JSON.parse(xhr.responseText);
-    while (answer.repeat_with) {
-      const body = new URLSearchParams({ ...Object.fromEntries(requestConfig.formData), ...answer.repeat_with });
-      const headers = { "X-CSRF-Token": dwd.csrfToken };
-      const reply = await fetch(location.href, { method: "POST", headers, body }).catch(() => null);
-      answer = (await reply?.json().catch(() => null)) ?? { message: "This was interrupted. Repeat it to continue." };
-      dwd.toast(answer.message, !reply?.ok);
-    }
-    if (!answer.go_to) refresh();
-  });
+  document.addEventListener("dwd:changed", refresh);
 }

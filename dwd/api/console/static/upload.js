@@ -39,7 +39,7 @@
   }
 
   function showTotal() {
-    const total = document.getElementById("upload-total"), left = counts.all - counts.good - counts.bad - counts.plain;
+    const total = zone.querySelector("#upload-total"), left = counts.all - counts.good - counts.bad - counts.plain;
     const others = [[counts.bad, "failed"], [counts.plain, "cancelled"], [left, "to go"]].filter(([count]) => count);
     const stored = `Stored ${counts.good.toLocaleString("en")} of ${dwd.counted(counts.all, "object")}`;
     total.querySelector("b").textContent = [stored, ...others.map(([count, word]) => `${count.toLocaleString("en")} ${word}`)].join(", ") + (walks ? "…" : ".");
@@ -134,8 +134,9 @@
       note.textContent = loaded < total ? `${Math.floor((100 * loaded) / total)} %` : "storing";
     };
     request.onload = () => {
-      const folderExists = path.endsWith("/") && request.responseText.includes("objects.precondition_failed");
-      if (request.status !== 204 && !folderExists) return end("bad", refusal(request));
+      const { ok, code, message } = dwd.readAnswer(request.status, request.responseText);
+      const folderExists = path.endsWith("/") && code === "objects.precondition_failed";
+      if (!ok && !folderExists) return end("bad", message.replaceAll("`", ""));
       bar.value = 1;
       end("good", "stored");
     };
@@ -144,7 +145,7 @@
     request.onloadend = () => {
       running -= 1;
       next();
-      if (!running) document.dispatchEvent(new Event("dwd:uploaded"));
+      if (!running) document.dispatchEvent(new Event("dwd:changed"));
     };
     cancel.onclick = () => {
       reading.abort();
@@ -153,11 +154,6 @@
       end("plain", "cancelled");
     };
     queue.push(send);
-  }
-
-  function refusal(request) {
-    const isOurs = request.getResponseHeader("Content-Type") === "application/json";
-    return isOurs ? JSON.parse(request.responseText).message.replaceAll("`", "") : `Upload failed with status ${request.status}.`;
   }
 
   function next() {

@@ -8,14 +8,14 @@ from functools import partial
 from urllib.parse import unquote_plus
 
 from dwd.api.admin.rpc.browsing import create_share_link, link_id_of_url
-from dwd.api.console.formats import with_query
+from dwd.api.console.formats import url, with_query
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Values
 from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.listing import Listing, get_folder, load_rows
+from dwd.api.console.pages.lists import ListPage
 from dwd.api.console.pages.objects import LIFETIMES
 from dwd.api.console.pages.selection import SELECTED_MAX, delete_each, encode_selection
-from dwd.api.console.replies import json_reply
 from dwd.api.console.user_site.home import read_quota
 from dwd.api.console.user_site.uploads import create_folder
 from dwd.api.console.user_site.view import Content, UserPage, UserView, simplify_error
@@ -25,6 +25,7 @@ from dwd.base.units import format_time
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.trash.settings import trash_seconds
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess
@@ -98,17 +99,18 @@ async def _load_bucket(view: UserView) -> Content:
     folder = get_folder(prefix)
     lists_versions = may_list(access, prefix, Action.LIST_BUCKET_VERSIONS)
     writes, lists = may_act_in(access, Action.PUT_OBJECT, folder), versions or may_list(access, prefix)
-    granted = [] if lists else list_granted_folders(access, folder)
-    rows: Values = {"prefixes": granted, "objects": (), "first": "", "later": ""}
+    granted = list_granted_folders(access, folder)
+    shown = ListPage(rows=granted, caption="", earlier="", later="")
     is_listed = lists or not (writes or granted)
     if is_listed:  # without any right here, this raises the refusal and has it audited
-        rows = await load_rows(view.path, arguments, partial(list_keys, view, prefix, versions=versions))
+        shown = await load_rows(view.path, arguments, partial(list_keys, view, prefix, versions=versions), granted)
     reads = may_act_in(access, Action.GET_OBJECT_VERSION if versions else Action.GET_OBJECT, folder)
     keys = {
         "versioning": get_versioning(access),
         "encode_selection": encode_selection,
         "folder": folder,
-        **rows,
+        "shown": shown,
+        "trash_seconds": trash_seconds(view.services.node.meta.view.topology(), view.bucket),
         "is_listed": is_listed,
         "quota": await read_quota(view.services.node, Holder.BUCKET, view.bucket) if writes else None,
     }
@@ -117,6 +119,7 @@ async def _load_bucket(view: UserView) -> Content:
         "Admin/ListObjects": is_listed,
         "Admin/PutObject": writes,
         "Admin/GetObject": reads,
+        "Admin/DeleteBucket": access.decide(Action.DELETE_BUCKET, None).allowed,
         "Browsing/ListObjectVersions": lists_versions,
         "Browsing/RestoreObjectVersion": reads and writes,
         "Trash/ListTrashEntries": reads and writes,
@@ -144,6 +147,11 @@ async def _delete_selected(view: UserView, form: Arguments) -> Done:
 
     message = await delete_each(form, get_versioning(await view.load_access()), delete)
     return Done(message=message)
+
+
+async def _delete_bucket(view: UserView, _form: Arguments) -> Done:
+    await view.s3.change_bucket(view.bucket, "DELETE")
+    return Done(message=f"Deleted bucket {view.bucket}.", go_to=url("buckets"))
 
 
 async def _require_unchanged_null(view: UserView, key: str, etag: str) -> None:
@@ -228,10 +236,10 @@ async def download(view: UserView) -> Reply:
     return replace(reply, headers=kept | attachment_headers(view.key))
 
 
-async def share(view: UserView) -> Reply:
+async def _share(view: UserView, form: Arguments) -> Done:
     """Creates a link with the user's own credentials, so that it ends with their rights."""
     left = _count_seconds_left(view)
-    seconds = left if left and view.arguments["seconds"] == _UNTIL_EXPIRY else view.arguments.number("seconds")
+    seconds = left if left and form["seconds"] == _UNTIL_EXPIRY else form.number("seconds")
     if left is not None and seconds > left:
         message = f"a link cannot outlive your access, which ends at {format_time(view.credential.expires_unix_ms)}"
         raise make_form_error(message, "choose a shorter time")
@@ -246,13 +254,13 @@ async def share(view: UserView) -> Reply:
             view.key,
             version="",
             seconds=seconds,
-            endpoint=view.arguments["endpoint"],
+            endpoint=form["endpoint"].strip(),
             by=view.credential.who,
             keys=view.session.login.keys,
         )
         request.target = link_id_of_url(link.url)
     note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until you lose access to the object."
-    return json_reply({"url": link.url, "note": f"{note} An operator can revoke it by its ID, `{request.target}`."})
+    return Done(message=f"{note} You can revoke it under Shared links.", secret=link.url)
 
 
 def _count_seconds_left(view: UserView) -> int | None:
@@ -270,7 +278,7 @@ PAGES = (
         title="{bucket}",
         template="bucket.html",
         load=_load_bucket,
-        actions={"delete": _delete_selected, "create-folder": create_folder},
+        actions={"delete": _delete_selected, "create-folder": create_folder, "delete-bucket": _delete_bucket},
         files=("upload.js", "selection.js", "folders.js"),
     ),
     UserPage(
@@ -278,7 +286,7 @@ PAGES = (
         title="Object",
         template="object.html",
         load=_load_object,
-        actions={"restore": _restore_version},
-        files=("share.js", "preview.js", "pdf-check.js"),
+        actions={"restore": _restore_version, "share": _share},
+        files=("preview.js", "pdf-check.js"),
     ),
 )

@@ -18,8 +18,8 @@ from dwd.meta.usage import iter_bucket_usage, list_user_buckets
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason, decide_cluster_access
 from dwd.objects.authorisation import build_access_request
-from dwd.objects.core.names import BUCKET_NAME
-from dwd.objects.granted_folders import find_granted_buckets
+from dwd.objects.core.names import BUCKET_NAME, NEW_BUCKET_NAME
+from dwd.objects.granted_folders import find_granted_buckets, may_create_bucket
 from dwd.objects.s3client.core.answers import read_bucket_names
 from dwd.objects.s3client.core.requests import Request
 from dwd.runtime.turns import run_in_steps
@@ -67,13 +67,21 @@ async def _load(view: UserView) -> Content:
     names = sorted(name for name in folders if name > after)
     session = view.credential.session
     values = {
-        "rows": [(name, [] if "" in folders[name] else folders[name]) for name in names[:ROWS]],
+        "rows": [(name, list(filter(None, folders[name]))) for name in names[:ROWS]],
         "later": with_query(view.path, after=names[ROWS - 1]) if names[ROWS:] else "",
         "quota": await read_quota(node, Holder.USER, caller.user) if listing.allowed else None,
+        "may_create": may_create_bucket(caller),
         "roles": list(view.session.login.roles),
         "role": session.role if session else "",
     }
     return Content(values=values)
+
+
+async def _create_bucket(view: UserView, form: Arguments) -> Done:
+    name = form["name"].strip()
+    NEW_BUCKET_NAME.check(name)
+    await view.s3.change_bucket(name, "PUT")
+    return Done(message=f"Bucket {name} is ready.", go_to=url("buckets", name))
 
 
 async def _open_path(_view: UserView, form: Arguments) -> Done:
@@ -97,5 +105,5 @@ PAGE = UserPage(
     title="Buckets",
     template="own_buckets.html",
     load=_load,
-    actions={"open": _open_path, "switch-role": _switch_role},
+    actions={"create": _create_bucket, "open": _open_path, "switch-role": _switch_role},
 )

@@ -2,7 +2,8 @@
 
 What they manage depends on how they signed in:
 
-* With a key: its child keys (`dwd.objects.iam.child_keys`). The user's other keys may have more rights.
+* With a key: its child keys (`dwd.objects.iam.child_keys`). The user's other keys may have more rights, so
+  they are only listed, and only for a key without a policy.
 * Through the directory: all keys of their user, which end with the directory's account.
 * Through OIDC: only temporary credentials, since no provider reports that somebody has left.
 """
@@ -52,27 +53,29 @@ def _read_limits(view: UserView) -> tuple[int, str]:
     return view.credential.expires_unix_ms, limits.get(DOCUMENT, "")
 
 
-async def _list_keys(view: UserView) -> tuple[list[AccessKeyRow], int]:
-    """Returns the keys that this session manages, and the number of all keys of its user."""
+async def _list_keys(view: UserView) -> tuple[list[AccessKeyRow], list[AccessKeyRow]]:
+    """Returns the keys that this session manages, and all keys of its user."""
     node, caller, kind = view.services.node, view.credential.caller, _get_kind(view)
     if kind in {"role", "child"}:
-        return [], 0
+        return [], []
     rows = (await node.meta.read(ListAccessKeys(user=caller.user), deadline=node.deadline())).keys
     await node.meta.refresh_view(deadline=node.deadline())
     own = [
         row for row in rows if kind == "directory" or find_parent(node.meta.view, row.access_key) == caller.access_key
     ]
-    return own, len(rows)
+    return own, list(rows)
 
 
 async def _load(view: UserView) -> Content:
-    node, (own, _), (ends_unix_ms, policy) = view.services.node, await _list_keys(view), _read_limits(view)
-    uses, now_ms, rows = await read_last_uses(node.meta, node.clock) if own else {}, node.clock.unix_ms(), []
-    for row in own:
+    node, (own, every), (ends_unix_ms, policy) = view.services.node, await _list_keys(view), _read_limits(view)
+    listed = own if policy else [row for row in every if row.access_key != view.credential.caller.access_key]
+    uses, now_ms, rows = await read_last_uses(node.meta, node.clock) if listed else {}, node.clock.unix_ms(), []
+    for row in listed:
         limits = node.meta.view.iam_attributes(Entity.KEY, row.access_key)
         rows.append(
             {
                 "id": row.access_key,
+                "is_managed": row in own,
                 "enabled": row.standing is Standing.ENABLED,
                 "has_policy": DOCUMENT in limits,
                 "created_unix_ms": stamp_ms(row.created),
@@ -111,8 +114,8 @@ async def _create(view: UserView, form: Arguments) -> Done:
             if form.number("days") not in _list_allowed_days(expires_unix_ms, now_ms):
                 raise make_form_error("a key cannot have this lifetime", "reload the page, and choose a listed one")
             expires_unix_ms = now_ms + form.number("days") * DAY_MS
-        own, total = await _list_keys(view)
-        if len(own) >= OWN_KEYS_MAX or total >= KEYS_PER_USER_MAX - RESERVED_KEYS:
+        own, every = await _list_keys(view)
+        if len(own) >= OWN_KEYS_MAX or len(every) >= KEYS_PER_USER_MAX - RESERVED_KEYS:
             raise Conflict("console.too_many_keys", "you have too many keys", hint="revoke one first")
         view.limit_creation()
         _ = await view.sessions.authenticate(view.session)  # the limits above must not be those of a replaced key

@@ -39,6 +39,13 @@ class LocalS3Client:
         """Executes a request. With a `body`, it must have `streams` set, and the header content-length."""
         if request.method != "GET" and not request.key:  # it would create or delete the bucket
             raise InvalidArgument("console.no_key", "no object was specified", hint="reload the page")
+        return await self._sign_and_execute(bucket, request, body)
+
+    async def change_bucket(self, bucket: str, method: str) -> None:
+        """Creates a bucket with PUT, or deletes it with DELETE."""
+        _ = await self._sign_and_execute(bucket, Request(method=method), None)
+
+    async def _sign_and_execute(self, bucket: str, request: Request, body: BodySource | None) -> Reply:
         signed = Signer(bucket).sign(request, self._address, self._keys, unix_seconds=self._now_seconds())
         headers = {"content-length": str(len(request.document)), **signed.headers}
         return await self._execute(request.method, signed.url, headers, body or _Document(request.document))

@@ -7,7 +7,6 @@ These pages have no event stream, which would hold a connection of the admin lis
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from dataclasses import replace
@@ -16,13 +15,22 @@ from markupsafe import Markup
 
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext, UserServices
-from dwd.api.console.formats import format_sentence
 from dwd.api.console.frame import FRAME, load_with_timeout, sanitize_error
-from dwd.api.console.options import FILES, ROOT, SIGN_IN, SIGN_OUT
+from dwd.api.console.options import FILES, ROOT, SESSION, SIGN_OUT
 from dwd.api.console.page import Arguments
 from dwd.api.console.rendering import Renderer
-from dwd.api.console.replies import JSON, LARGE_FORM_BYTES_MAX, build_error_reply, html_reply, json_reply, read_form
-from dwd.api.console.user_site import browsing, folders, home, keys, trash, uploads
+from dwd.api.console.replies import (
+    LARGE_FORM_BYTES_MAX,
+    build_done_reply,
+    build_error_reply,
+    build_message_reply,
+    build_sign_out_reply,
+    find_action,
+    html_reply,
+    read_form,
+    wants_json,
+)
+from dwd.api.console.user_site import browsing, folders, home, keys, links, trash, uploads
 from dwd.api.console.user_site.s3_client import LocalS3Client
 from dwd.api.console.user_site.sessions import UserSession, UserSessions, record_user
 from dwd.api.console.user_site.sign_in import UserSignIn
@@ -32,14 +40,14 @@ from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.rest.user_share import USERS_SHARE
 from dwd.api.s3.exchange import Reply
-from dwd.base.errors import DwError, InvalidArgument, NotFound, Unauthenticated
+from dwd.base.errors import DwError, NotFound, Unauthenticated
 from dwd.base.validation.rates import Rate, Rates
 from dwd.net.middleware.request import Effect
 from dwd.runtime.files import Buffer
 
 CREATIONS = Rate(per_second=1 / 60, burst=60)
 """How fast one user may create keys and links."""
-PAGES = (home.PAGE, *browsing.PAGES, trash.PAGE, keys.PAGE)
+PAGES = (home.PAGE, *browsing.PAGES, trash.PAGE, links.PAGE, keys.PAGE)
 _Chunks = AsyncGenerator[Buffer | list[Buffer], None]
 
 
@@ -51,7 +59,6 @@ _TARGETS: tuple[tuple[str, str, UserPage | Handler], ...] = (
     ("GET", ROOT, _go_home),
     ("GET", FILES, _go_home),
     ("GET", "/ui/buckets/{bucket}/download", browsing.download),
-    ("POST", "/ui/buckets/{bucket}/share", browsing.share),
     ("GET", "/ui/buckets/{bucket}/archive", folders.download),
     ("POST", "/ui/buckets/{bucket}/count-folder", folders.count_page),
     ("POST", "/ui/buckets/{bucket}/delete-folder", folders.delete_page),
@@ -90,13 +97,14 @@ class UserSite:
         if (method, path) == ("POST", SIGN_OUT):
             self.sessions.end(session)
             self._middleware.finish(request.create_sibling("SignOut", Effect.SIGN_IN))
-            removal = browsers.session_cookie(self._options, "", incoming.secure)
-            return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **removal})
+            return build_sign_out_reply(self._options, incoming)
         incoming.admit_user(USERS_SHARE)
         credential = await self.sessions.authenticate(session)
         record_user(request, credential)
         async with self._middleware.wrap_request(request.create_sibling("Visit", Effect.LOOK)):
             self.sessions.touch(session)
+        if (method, path) == ("GET", SESSION):
+            return Reply(status=204)
         target, variables = _find_route(method, path)
         view = UserView(
             services=self._services,
@@ -116,6 +124,8 @@ class UserSite:
 
     async def _serve_page(self, page: UserPage, view: UserView) -> Reply:
         content = await load_with_timeout(page.load(view))
+        if wants_json(view.incoming):
+            return Reply(status=204)
         shown = TemplateView(path=view.path, arguments=view.arguments, buttons=content.buttons)
         wrap = Markup('<div class="part" id="part-{}">{}</div>')
         parts = {
@@ -128,12 +138,8 @@ class UserSite:
 
     async def _run_action(self, page: UserPage, view: UserView) -> Reply:
         form = await read_form(view.incoming, LARGE_FORM_BYTES_MAX)
-        if (action := page.actions.get(form["action"])) is None:
-            raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")
         _ = await self.sessions.authenticate(view.session)  # the form may have taken long to arrive
-        done = await action(view, form)
-        answer = {"message": done.message, "go_to": done.go_to, "secret": done.secret}
-        return json_reply({**answer, "repeat_with": done.repeat_with} if done.repeat_with else answer)
+        return build_done_reply(await find_action(page.actions, form)(view, form))
 
     async def _serve_transfer(self, handle: Handler, view: UserView) -> Reply:
         reply = await handle(view)
@@ -153,9 +159,8 @@ class UserSite:
 
     async def _render_error(self, incoming: MountRequest, session: UserSession, error: DwError) -> Reply:
         shown = simplify_error(error)
-        if incoming.head.method not in {"GET", "HEAD"}:
-            message = " ".join(filter(None, map(format_sentence, (shown.message, shown.hint))))
-            return build_error_reply(incoming, error, json.dumps({"message": message, "code": shown.code}), JSON)
+        if wants_json(incoming):
+            return build_message_reply(incoming, error, shown)
         title = build_problem_document(error, "", for_operator=False)["title"]
         content = await self._renderer.render(FRAME.template, "failure", {"error": shown})
         return build_error_reply(incoming, error, await self._render_layout(session, "", title, content, ()))
@@ -163,7 +168,7 @@ class UserSite:
     async def _render_layout(
         self, session: UserSession, path: str, title: str, content: Markup, files: tuple[str, ...]
     ) -> Markup:
-        login, menu = session.login, (home.PAGE, keys.PAGE)
+        login, menu = session.login, (home.PAGE, links.PAGE, keys.PAGE)
         role = next((name for name, role_keys in login.roles.items() if role_keys is login.keys), "")
         values = {
             "title": title,

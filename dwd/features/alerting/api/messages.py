@@ -109,6 +109,7 @@ def _build_alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> 
         state=alert.state.value,
         summary=events.summarize_alert(alert, snapshot.config.rules),
         explanation=alert.explanation,
+        destructive=rule is not None and rule.reports_destruction,
         value=alert.value,
         command=rule.command_of(alert.labels) if rule else "",
         since_unix_ms=alert.since_unix_ms,

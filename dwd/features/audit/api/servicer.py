@@ -60,7 +60,7 @@ OWN_ACTIONS = frozenset(
     for source, names in {
         "audit": "ActsLost ActsMayBeLost ReplicaWrong SealedRecordsLost SegmentExpired TrailRestarted",
         "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
-        "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey ShowCredentials",
+        "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey RevokeOwnLink ShowCredentials",
         "kubernetes": "InvitePod",
         "ldap": "Sync",
         "node": "RecoverIdentity RestoreMetadata SetKeyFromVariables",

@@ -5,6 +5,7 @@ Source: AWS "Virtual hosting of buckets", "Amazon S3 endpoints and quotas".
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -17,6 +18,7 @@ AWS_REGION = "us-east-1"
 _AWS_DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
 """The domains of the AWS partitions that have their own, by the first word of a region's name."""
 _PORTS = {"https": 443, "http": 80}
+_HOST = re.compile(r"[a-z0-9._:%-]+")
 _URL_CHARACTERS_MAX = 255
 
 
@@ -70,7 +72,7 @@ def normalize_endpoint(url: str) -> str:
         raise _invalid_endpoint_error(url) from None
     scheme, host = parts.scheme.lower(), (parts.hostname or "").lower()
     extra = parts.username or parts.password or parts.path.strip("/") or parts.query or parts.fragment
-    if scheme not in _PORTS or not host or extra or not host.isascii() or len(url) > _URL_CHARACTERS_MAX:
+    if scheme not in _PORTS or not _HOST.fullmatch(host) or extra or len(url) > _URL_CHARACTERS_MAX:
         raise _invalid_endpoint_error(url)
     host = f"[{host}]" if ":" in host else host
     return f"{scheme}://{host}" if port in {None, _PORTS[scheme]} else f"{scheme}://{host}:{port}"

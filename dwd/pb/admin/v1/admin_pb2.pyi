@@ -2050,6 +2050,7 @@ class Bucket(_message.Message):
     PACKED_BYTES_FIELD_NUMBER: _builtins.int
     STORED_BYTES_FIELD_NUMBER: _builtins.int
     SURVIVAL_GOAL_FIELD_NUMBER: _builtins.int
+    TRASH_SECONDS_FIELD_NUMBER: _builtins.int
     REGION_WARNING_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     owner: _builtins.str
@@ -2087,6 +2088,8 @@ class Bucket(_message.Message):
     """The size of `packed_bytes` after compression and encryption."""
     survival_goal: _builtins.str
     """The survival goal: "device", "node", "rack" or "zone". Empty if there is none."""
+    trash_seconds: _builtins.int
+    """How long the trash keeps deleted objects. 0 if the bucket keeps no trash."""
     region_warning: _builtins.str
     """Only in the response to CreateBucket. One line for each region that may be unable to use the named key."""
     def __init__(
@@ -2114,11 +2117,12 @@ class Bucket(_message.Message):
         packed_bytes: _builtins.int = ...,
         stored_bytes: _builtins.int = ...,
         survival_goal: _builtins.str = ...,
+        trash_seconds: _builtins.int = ...,
         region_warning: _builtins.str | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "region_warning", b"region_warning"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "markers", b"markers", "name", b"name", "named_key", b"named_key", "noncurrent", b"noncurrent", "noncurrent_bytes", b"noncurrent_bytes", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier", "upload_bytes", b"upload_bytes", "uploads", b"uploads", "without_grant", b"without_grant"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning", "allow_fallback", b"allow_fallback", "bytes", b"bytes", "compression", b"compression", "created_unix_ms", b"created_unix_ms", "criticality", b"criticality", "encryption", b"encryption", "markers", b"markers", "name", b"name", "named_key", b"named_key", "noncurrent", b"noncurrent", "noncurrent_bytes", b"noncurrent_bytes", "objects", b"objects", "owner", b"owner", "packed_bytes", b"packed_bytes", "profile", b"profile", "region_warning", b"region_warning", "stored_as", b"stored_as", "stored_bytes", b"stored_bytes", "survival_goal", b"survival_goal", "tier", b"tier", "trash_seconds", b"trash_seconds", "upload_bytes", b"upload_bytes", "uploads", b"uploads", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__region_warning: _TypeAlias = _typing.Literal["region_warning"]  # noqa: Y015
     _WhichOneofArgType__region_warning: _TypeAlias = _typing.Literal["_region_warning", b"_region_warning"]  # noqa: Y015

@@ -62,6 +62,7 @@ class AlertInfo(_message.Message):
     MUTED_BY_FIELD_NUMBER: _builtins.int
     DEDUP_KEY_FIELD_NUMBER: _builtins.int
     EXPLANATION_FIELD_NUMBER: _builtins.int
+    DESTRUCTIVE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The alert ID, such as a17. Empty for a pending alert, and for the alert that the control group has no quorum."""
     rule: _builtins.str
@@ -90,6 +91,8 @@ class AlertInfo(_message.Message):
     """The deduplication key of the alert's incident. Empty while no one is notified."""
     explanation: _builtins.str
     """A description of what was observed, with the measured values."""
+    destructive: _builtins.bool
+    """True if the alert reports a destructive operation, and not a fault."""
     @_builtins.property
     def labels(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     def __init__(
@@ -113,10 +116,11 @@ class AlertInfo(_message.Message):
         muted_by: _builtins.str = ...,
         dedup_key: _builtins.str = ...,
         explanation: _builtins.str = ...,
+        destructive: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged_by", b"acknowledged_by", "acknowledged_unix_ms", b"acknowledged_unix_ms", "command", b"command", "comment", b"comment", "dedup_key", b"dedup_key", "explanation", b"explanation", "fired_unix_ms", b"fired_unix_ms", "id", b"id", "labels", b"labels", "muted_by", b"muted_by", "resolved_by", b"resolved_by", "resolved_unix_ms", b"resolved_unix_ms", "rule", b"rule", "severity", b"severity", "since_unix_ms", b"since_unix_ms", "state", b"state", "summary", b"summary", "value", b"value"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged_by", b"acknowledged_by", "acknowledged_unix_ms", b"acknowledged_unix_ms", "command", b"command", "comment", b"comment", "dedup_key", b"dedup_key", "destructive", b"destructive", "explanation", b"explanation", "fired_unix_ms", b"fired_unix_ms", "id", b"id", "labels", b"labels", "muted_by", b"muted_by", "resolved_by", b"resolved_by", "resolved_unix_ms", b"resolved_unix_ms", "rule", b"rule", "severity", b"severity", "since_unix_ms", b"since_unix_ms", "state", b"state", "summary", b"summary", "value", b"value"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -28,13 +28,13 @@ def test_vendored_files_are_those_that_were_recorded() -> None:
     assert found == recorded
     for package in packages.values():
         assert package["version"]
-        assert package["licence"] in {"0BSD", "MIT"}
+        assert package["licence"] == "MIT"
         assert any(file["from"] == "LICENSE" for file in package["files"])
 
 
 def test_templates_hold_no_inline_code_and_name_no_other_host() -> None:
     forbidden = re.compile(
-        r"\sstyle=|<style|\son[a-z]+=|hx-on|<script(?! src=)|\|\s*safe\b|autoescape|(src|href)=\"(\w+:|//)"
+        r"\sstyle=|<style|\son[a-z]+=|<script(?! src=)|\|\s*safe\b|autoescape|(src|href)=\"(\w+:|//)"
     )
     assert {
         path.name: found[0] for path in files_in("templates").values() if (found := forbidden.search(path.read_text()))

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from io import BytesIO
 from urllib.parse import parse_qsl
-from zipfile import ZipFile, is_zipfile
+from zipfile import ZIP_DEFLATED, ZipFile, is_zipfile
 
 import pytest
 
@@ -42,7 +43,7 @@ async def save(stream, file):
 
 async def test_sorting_covers_more_than_the_first_page():
     rows = await listing.load_rows("", Arguments(sort="-size"), make_lister(map(str, range(2_500))))
-    assert (rows["objects"][0].size, rows["scan_limit"]) == (2_499, 0)
+    assert (rows.rows[0].size, rows.batch_size) == (2_499, 0)
     with pytest.raises(InvalidArgument):
         await listing.load_rows("", Arguments(sort="owner"), make_lister([]))
 
@@ -52,9 +53,30 @@ async def test_filter_pages_through_a_large_folder_and_says_that_it_is_partial()
     list_keys = make_lister(keys)
     while later:
         rows = await listing.load_rows("", Arguments(parse_qsl(later[1:])), list_keys)
-        assert rows["scan_limit"] == listing.SCANNED_MAX
-        seen, later = seen + [entry.key for entry in rows["objects"]], rows["later"]
+        assert rows.batch_size == listing.SCANNED_MAX
+        seen, later = seen + [entry.key for entry in rows.rows], rows.later
     assert seen == [key for key in keys if "\u03011" in key]
+
+
+async def test_pages_have_folders_first_a_position_and_a_way_back():
+    list_objects = make_lister(["f/", *(f"f/{number:04}" for number in range(1, 3_000))])
+
+    async def list_keys(after, version, limit):
+        return replace(await list_objects(after, version, limit), prefixes=[f"f/{after}x/"])
+
+    first = await listing.load_rows("", Arguments(prefix="f/"), list_keys)
+    assert first.rows[:3] == ["f/1000x/", "f/2000x/", "f/x/"]
+    assert first.rows[3].key == "f/0001"  # the folder's own marker is left out
+    second = await listing.load_rows("", Arguments(parse_qsl(first.later[1:])), list_keys)
+    assert (second.caption, second.earlier) == ("101 to 200 of 3,002", "?prefix=f%2F")
+
+
+async def test_archive_suits_systems_that_ignore_case_and_readers_of_streams():
+    archive = ZipFile(await save(await start_archive("f/A.txt", "f/a.txt"), BytesIO()))
+    assert [(info.filename, info.compress_type) for info in archive.infolist()] == [
+        ("f/A.txt", ZIP_DEFLATED),
+        ("f/a (1).txt", ZIP_DEFLATED),
+    ]
 
 
 async def test_archive_unpacks_every_object_inside_its_folder(tmp_path):
@@ -70,7 +92,7 @@ async def test_archive_has_no_end_after_an_outage():
     stream, file = await start_archive("f/a", "f/down"), BytesIO()
     with pytest.raises(Unavailable):
         await save(stream, file)
-    assert file.getvalue().endswith(b"f/a")
+    assert b"f/a" in file.getvalue()
     assert not is_zipfile(file)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import html
 import json
 import re
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
 from typing import Any, cast
@@ -36,11 +37,14 @@ from dwd.api.console.pages import (
 )
 from dwd.api.console.pages.downloads import attachment_headers, download
 from dwd.api.console.pages.lists import ROWS
+from dwd.api.console.remedies import find_remedies
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.rpc.api import Api, Fields
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import require_may_call
 from dwd.base.errors import Corrupt, DwError, Unavailable
+from dwd.features.alerting import pages as alerts
+from dwd.features.alerting.rules.table import all_rules
 from dwd.features.audit import pages
 from dwd.features.backup import pages as backups
 from dwd.features.compliance import pages as compliance
@@ -49,7 +53,19 @@ from dwd.features.runbooks.api.lint import list_jobs_and_methods
 from dwd.features.runbooks.library import shipped
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
-from dwd.pb.admin.v1 import admin_pb2, conflicts_pb2, consensus_pb2, drills_pb2, heal_pb2, jobs_pb2, shards_pb2
+from dwd.pb.admin.v1 import (
+    admin_pb2,
+    alerts_pb2,
+    conflicts_pb2,
+    consensus_pb2,
+    drills_pb2,
+    heal_pb2,
+    jobs_pb2,
+    repositories_pb2,
+    runbooks_pb2,
+    shards_pb2,
+)
+from tests.console.visitor import page_at
 from tests.support.cli.samples import SampleNode
 from tests.support.fakes.manual_clock import ManualClock
 
@@ -114,6 +130,14 @@ async def shown(renderer: Renderer, page: Page, api: Samples, role: Role = Role.
     parts = {part.name: await Frame(renderer, ()).render_part(page, part, view) for part in page.parts}
     values = await page.load(view) if page.load else {}
     return str(await renderer.render(page.template, "page", values, view=view, parts=parts))
+
+
+@pytest.mark.parametrize("path", PAGES)
+async def test_form_that_shows_stored_values_says_what_it_replaces(renderer: Renderer, path: str) -> None:
+    text = await shown(renderer, PAGES[path], Samples(lambda: Hostile(given=GIVEN)))
+    for form in re.findall(r'<form [^>]*method="post".*?</form>', text, re.DOTALL):
+        if re.search(r'type="text" name="[^"]+" value="[^"]|<textarea[^>]*>[^<]', form):
+            assert re.search('name="(shown|seen)"', form), form
 
 
 @pytest.mark.parametrize("path", PAGES)
@@ -293,7 +317,7 @@ async def test_download_is_an_error_when_its_first_bytes_cannot_be_read() -> Non
 @pytest.mark.parametrize(
     ("stored", "message"),
     [
-        ({}, "fully redundant"),
+        ({}, ""),
         ({"single_copy_blocks": 7}, "only one copy of 7 blocks"),
         ({"underprotected_blocks": 7}, "a stronger profile"),
     ],
@@ -304,7 +328,7 @@ async def test_redundancy_is_that_of_the_stored_blocks(renderer, template, store
     api = Samples(lambda: SampleNode(given=GIVEN), {"Healing/HealStatus": heal})
     text = (await shown(renderer, page, api)).lower()
     assert message in text
-    assert ("fully redundant" in text) == (not stored)
+    assert bool(re.search("fully redundant|no fragment is missing", text)) == (not stored)
 
 
 async def test_overview_shows_usable_capacity(renderer):
@@ -312,3 +336,67 @@ async def test_overview_shows_usable_capacity(renderer):
     assert "512 B free with rs-4-2" in await shown(
         renderer, overview.PAGES[0], Samples(lambda: SampleNode(given=given))
     )
+
+
+async def test_overview_says_what_a_failure_costs_and_counts_a_shared_disk_once(renderer):
+    disk = {"total_bytes": 252 << 30, "free_bytes": 100 << 30, "file_system_id": 7, "disks": [{"disks": ["vda@m1"]}]}
+    worst = {"level": "node", "count": 2, "affected": 2, "verdict": {"outcome": "recoverable"}}
+    devices = [{"id": name, "node": name, **disk} for name in ("n1", "n2", "n3")]
+    devices.append({**disk, "id": "d4", "node": "n4", "disks": [{"disks": ["vda@m2"]}]})
+    status = admin_pb2.ClusterStatusReply(health="degraded", devices=devices, if_lost=[worst])
+    api = Samples(lambda: SampleNode(given=GIVEN), {"Admin/ClusterStatus": status})
+    text = " ".join(re.sub("<.*?>", " ", await shown(renderer, overview.PAGES[0], api)).split())
+    assert "If any node is lost Stops, recoverable" in text
+    assert "200 GiB free of 504 GiB" in text
+
+
+async def test_list_calls_critical_only_the_alerts_that_the_header_counts(renderer):
+    others = {"muted_by": "silence s1"}, {"state": "acknowledged"}, {"destructive": True}
+    reply = alerts_pb2.ListAlertsReply(
+        alerts=[{"severity": "critical", "state": "firing", **own} for own in ({}, *others)]
+    )
+    api = Samples(lambda: SampleNode(given=GIVEN), {"Alerts/ListAlerts": reply})
+    for page in (alerts.PAGES[0], overview.PAGES[0]):
+        assert (await shown(renderer, page, api)).count(">critical<") == 1
+
+
+async def test_every_alert_says_what_to_do_and_its_links_lead_to_pages(renderer):
+    for rule in all_rules():
+        command = rule.command.format_map(defaultdict(lambda: "3", job_id="j3"))
+        reply = alerts_pb2.GetAlertReply(alert={"rule": rule.name, "command": command})
+        text = await shown(renderer, alerts.PAGES[2], Samples(SampleNode, {"Alerts/GetAlert": reply}))
+        assert "<dt>Remedy</dt>" in text, rule.name
+        for _, link in find_remedies(command):
+            assert html.escape(link) in text
+            assert set(re.findall(r"[?&](\w+)=", link)) <= set(page_at(link).query), link
+    assert find_remedies("dwctl undo photos --since 2027-01-06T06:00:00.250Z") == [
+        ("Plan the undo", "/ui/jobs/plan?kind=bucket.undo&bucket=photos&since=2027-01-06T06%3A00%3A00.250Z")
+    ]
+
+
+async def test_backups_show_damage_dates_pauses_and_a_choice_of_repositories(renderer):
+    work = {"work": "content", "verdict": "FAILED", "ended_unix_ms": 1_000, "findings": ["bad (needed by b2 to b3)"]}
+    answers = {
+        "Repositories/ListRepositories": repositories_pb2.ListRepositoriesReply(
+            repositories=[{"name": "near", "upkeep": [work]}, {"name": "far"}]
+        ),
+        "Repositories/ListBackups": repositories_pb2.ListBackupsReply(
+            backups=[{"backup": f"b{n}"} for n in (1, 2, 3, 21)]
+        ),
+        "Drills/ListDrills": drills_pb2.ListDrillsReply(scenarios=[{"name": "full-restore"}]),
+        "Jobs/ListJobs": jobs_pb2.ListJobsReply(jobs=[{"job": "j7", "state": "paused"}]),
+    }
+    api = Samples(lambda: SampleNode(given=GIVEN | {"BackupPolicyInfo.running_job": "j7"}), answers)
+    text = await shown(renderer, PAGES["/ui/backups/repositories/{repo}"], api, repo="near")
+    assert re.findall(r">(b\d+) <span title", text) == ["b3", "b2"]
+    assert "content: failed, <time" in text
+    text = await shown(renderer, PAGES["/ui/backups"], api)
+    assert "paused as" in text
+    assert "<option>near</option><option>far</option>" in text
+
+
+@pytest.mark.parametrize("starter", ["operator/ann", "operator/bob"])
+async def test_starter_of_a_run_is_offered_no_approval(renderer, starter):
+    run = runbooks_pb2.RunbookRun(started_by=starter, steps=[{"wants": "approval"}])
+    text = await shown(renderer, PAGES["/ui/runbooks/runs/{job}"], Samples(SampleNode, {"Runbooks/GetRunbookRun": run}))
+    assert ('value="approve"' in text) == (starter == "operator/bob")
