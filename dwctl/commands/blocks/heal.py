@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.commands.blocks import heal_damaged
+from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
 from dwctl.credentials import now_unix_ms
 from dwctl.gaps import require_responses
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
@@ -127,9 +128,19 @@ def pace(
         ),
     ] = None,
 ) -> None:
-    """Show or set the repair and rebalance rate, and the exposure objective."""
-    wanted = None if not rate else rate if rate == "auto" else str(parse_rate(rate))
-    request = client.heal_pb.SetHealingRequest(pace=wanted, exposure_minutes=objective)
-    reply = client.change(client.healing.SetHealing, request)
+    """Show or set the repair and rebalance rate, and the exposure objective.
+
+    Same as `dwctl settings set` for heal.pace and heal.exposure_minutes.
+    """
+    values: dict[str, str | None] = {"heal.exposure_minutes": str(objective)} if objective else {}
+    if rate:
+        values["heal.pace"] = None if rate == "auto" else str(parse_rate(rate))
+    if values:
+        set_settings(client, sink, values)
+    rate = fetch_setting(client, "heal.pace")
+    reply = client.heal_pb.SetHealingReply(
+        pace=rate if rate == "auto" else str(parse_rate(rate)),
+        exposure_minutes=int(fetch_setting(client, "heal.exposure_minutes")),
+    )
     text = "adapts to client latency" if reply.pace == "auto" else f"{format_bytes(int(reply.pace))}/s per device"
     sink.print_result(as_document(reply), f"pace: {text}; exposure objective: {reply.exposure_minutes} min")

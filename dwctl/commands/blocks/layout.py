@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.cluster.settings.shortcuts import set_settings
 from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.views import layout_page
@@ -125,11 +126,14 @@ def auto(
         str, typer.Argument(metavar="on|off", help="Whether to apply new layouts when membership changes.")
     ],
 ) -> None:
-    """Turn automatic layout changes on or off. When off, new layouts stay staged until an operator applies them."""
+    """Turn automatic layout changes on or off. When off, new layouts stay staged until an operator applies them.
+
+    Same as `dwctl settings set layout.automatic`.
+    """
     if switch not in {"on", "off"}:
         raise InvalidArgument("layout.bad_switch", f"expected on or off, got {switch[:20]!r}")
-    request = client.layout_pb.SetLayoutAutomaticRequest(automatic=switch == "on")
-    reply = client.change(client.layouts.SetLayoutAutomatic, request)
+    set_settings(client, sink, {"layout.automatic": None if switch == "on" else "off"})
+    reply = client.layout_pb.SetLayoutAutomaticReply(automatic=switch == "on")
     text = (
         "new layouts are applied automatically"
         if reply.automatic

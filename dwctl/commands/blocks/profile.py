@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
+from dwctl.commands.cluster.settings.tier import TIER_SETTING
 from dwctl.output import Output
-from dwctl.session import Client, as_document
+from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwd.base.units import counted, format_bytes
 
@@ -91,13 +93,14 @@ def tier_(
     client: Client,
     sink: Output,
     name: Annotated[str, typer.Argument(help="The new tier. Omit it to show the current tier.")] = "",
+    yes: YesFlag = False,
 ) -> None:
-    """Show or set the cluster's customer tier.
-
-    There is no confirmation prompt. Use `dwctl cluster tier set` to preview the effects.
-    """
-    call = client.change if name else client.ask
-    reply = call(client.profiles.SetTier, client.profiles_pb.SetTierRequest(tier=name))
+    """Show or set the cluster's customer tier. Same as `dwctl cluster tier show` and `dwctl cluster tier set`."""
+    before = after = fetch_setting(client, TIER_SETTING)
+    if name:
+        set_settings(client, sink, {TIER_SETTING: name}, question=f"Change the tier to {name}?", yes=yes)
+        after = fetch_setting(client, TIER_SETTING)
+    reply = client.profiles_pb.SetTierReply(tier=after, changed=after != before)
     sink.print_result(as_document(reply), f"tier {reply.tier}" + (" is now in effect" if reply.changed else ""))
 
 

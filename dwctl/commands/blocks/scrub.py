@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
 from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
@@ -109,8 +110,11 @@ def period(
     """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier.
 
     A default period is longer on large hard disks, to limit their wear. A period that you set holds on every disk.
+
+    Same as `dwctl settings set scrub.period`.
     """
-    reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
+    set_settings(client, sink, {"scrub.period": str(days) if days else None})
+    reply = client.devices_pb.SetScrubPeriodReply(days=float(fetch_setting(client, "scrub.period")))
     exception = "" if days else ", or as often as scrub.yearly_budget allows on a rotating disk"
     sink.print_result(as_document(reply), _describe_period(reply.days) + exception)
 

@@ -27,7 +27,10 @@ def survive(
     ],
     dry_run: DryRunFlag = False,
 ) -> None:
-    """Set a bucket's survival goal. A goal that this cluster cannot meet is rejected."""
+    """Set a bucket's survival goal. A goal that this cluster cannot meet is rejected.
+
+    Same as `dwctl settings set survival.goal --bucket BUCKET`.
+    """
     request = client.settings_pb.SettingsChangeRequest()
     request.wishes.add(name="survival.goal", value=goal, bucket=bucket)
     change_settings(client, sink, request, dry_run=dry_run)

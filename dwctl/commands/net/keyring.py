@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
+from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
 from dwctl.commands.objects.oidc import read_public_keys
 from dwctl.files import convert_file_errors
 from dwctl.gaps import incomplete_error
@@ -138,13 +139,20 @@ def defaults(
     encryption: Annotated[str, typer.Option(help="Encrypt data in new buckets: on or off.")] = "",
     compression: CompressionOption = "",
 ) -> None:
-    """Set the default encryption and compression for new buckets."""
+    """Set the default encryption and compression for new buckets.
+
+    Same as `dwctl settings set` for objects.default_encryption and objects.default_compression.
+    """
     if not encryption and not compression:
         raise InvalidArgument("keyring.nothing_to_set", "nothing to set", hint="pass --encryption or --compression")
-    request = client.keys_pb.SetDefaultsRequest(
-        encryption=encryption, compression=parse_compression(compression) if compression else None
+    values = {"objects.default_encryption": encryption} if encryption else {}
+    if compression:
+        values["objects.default_compression"] = str(parse_compression(compression))
+    set_settings(client, sink, values)
+    reply = client.keys_pb.Defaults(
+        encryption=fetch_setting(client, "objects.default_encryption"),
+        compression=int(fetch_setting(client, "objects.default_compression")),
     )
-    reply = client.change(client.keys.SetDefaults, request)
     sink.print_result(
         as_document(reply),
         f"new buckets: encryption {reply.encryption}, compression {compression_name(reply.compression)}",

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
 from dwctl.commands.objects.policy import indent_json, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
@@ -108,15 +109,14 @@ def new_buckets(
 
     private: the bucket owner owns all objects, and public access is blocked. classic: the S3 defaults from before April
     2023, for applications that set ACLs.
+
+    Same as `dwctl settings set objects.new_buckets`.
     """
     if kind not in {"", "private", "classic"}:
         raise InvalidArgument("access.new_buckets", f"expected private or classic, got {kind[:32]!r}")
     if kind:
-        wanted = client.access_pb.NewBuckets(classic=kind == "classic")
-        setting = client.change(client.access.SetNewBuckets, wanted)
-    else:
-        setting = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
-    name = "classic" if setting.classic else "private"
+        set_settings(client, sink, {"objects.new_buckets": None if kind == "private" else kind})
+    name = kind or fetch_setting(client, "objects.new_buckets")
     sink.print_result({"new_buckets": name}, f"new buckets are {name}")
 
 

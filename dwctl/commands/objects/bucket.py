@@ -10,7 +10,7 @@ from dwctl.buckets import find_bucket, iter_buckets
 from dwctl.cmdline.values import CompressionOption, compression_name, parse_compression
 from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explanation_lines
 from dwctl.commands.cluster import bucket_survive
-from dwctl.commands.cluster.settings.changes import describe_lagging_nodes
+from dwctl.commands.cluster.settings.changes import change_settings
 from dwctl.commands.objects import bucket_rules, transfer
 from dwctl.commands.objects.policy import ReplacesOption, warn_of_other_meaning
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
@@ -163,7 +163,7 @@ def set_(
 ) -> None:
     """Change a bucket's owner, versioning, lock, rules, policy, compression, encryption or audit level.
 
-    Compression and encryption apply to new objects only.
+    Compression and encryption apply to new objects only. --audit is the bucket's setting audit.objects.
     """
     files = {"lifecycle": lifecycle, "cors": cors, "policy": policy}
     sets_storage, sets_documents = (
@@ -180,8 +180,12 @@ def set_(
         )
     if replaces and not policy:
         raise InvalidArgument("dwctl.usage", "--replaces applies only to the policy", hint="pass --policy too")
-    if audit or owner:
-        sink.print_result(*(_set_audit_level(client, name, audit) if audit else _set_owner(client, name, owner)))
+    if audit:
+        wish = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
+        change_settings(client, sink, client.settings_pb.SettingsChangeRequest(wishes=[wish]))
+        return
+    if owner:
+        sink.print_result(*_set_owner(client, name, owner))
         return
     if not sets_documents:
         sink.print_result(*_set_storage_settings(client, name, compression, encryption, named_key))
@@ -201,12 +205,6 @@ def set_(
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
     warn_of_other_meaning(client, sink, documents.get("policy", ""), name)
-
-
-def _set_audit_level(client: Client, name: str, audit: str) -> tuple[dict[str, Any], str]:
-    change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
-    reply = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
-    return as_document(reply), "\n".join((f"bucket {name}: audit {audit}", *describe_lagging_nodes(reply.pending)))
 
 
 def _set_owner(client: Client, name: str, owner: str) -> tuple[dict[str, Any], str]:

@@ -6,7 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import Output, confirm
+from dwctl.commands.cluster.settings.shortcuts import set_settings
+from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
@@ -63,10 +64,11 @@ def set_day(
     ],
     yes: YesFlag = False,
 ) -> None:
-    """Set the length of a day for all lifecycle rules, for drills. A shorter day makes objects expire sooner."""
-    if seconds:
-        confirm(f"Expire objects in all buckets as if a day lasted {seconds} s?", yes=yes)
-    _ = client.change(client.lifecycle.SetLifecycleDay, client.lifecycle_pb.SetLifecycleDayRequest(seconds=seconds))
+    """Set the length of a day for all lifecycle rules, for drills. A shorter day makes objects expire sooner.
+
+    Same as `dwctl settings set lifecycle.day_seconds`.
+    """
+    set_settings(client, sink, {"lifecycle.day_seconds": str(seconds) if seconds else None}, yes=yes)
     words = f"a lifecycle day is now {seconds} s" if seconds else "a lifecycle day is now 24 hours"
     sink.print_result({"day_seconds": seconds or DAY_SECONDS}, words)
 

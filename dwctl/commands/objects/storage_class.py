@@ -42,7 +42,7 @@ def set_(
 ) -> None:
     """Set how new objects of a storage class are stored.
 
-    To convert existing objects, use `dwctl bucket set-profile`.
+    To convert existing objects, use `dwctl bucket set-profile`. The profile is the setting storage_class.NAME.
     """
     if bool(profile) == bool(remote):
         raise typer.BadParameter("specify either a profile or --remote")

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.cluster.settings.shortcuts import set_settings
 from dwctl.commands.regions import geo_bucket, geo_conflict
 from dwctl.gaps import cut_list_error, reserve_exit_for_findings
 from dwctl.jobs import JobFlags, run_job
@@ -244,13 +245,18 @@ def bandwidth(
         list[str] | None, typer.Argument(help="Each rule is days, hours (UTC) and a rate; a rate alone; or unlimited.")
     ] = None,
 ) -> None:
-    """Show or replace this region's outbound bandwidth limits. The first matching rule applies."""
+    """Show or replace this region's outbound bandwidth limits. The first matching rule applies.
+
+    Same as `dwctl settings set geo.bandwidth --region REGION`.
+    """
+    request = client.geo_pb.GetBandwidthRequest(region=region)
+    limits = client.ask(client.geo.GetBandwidth, request)  # this also checks that the region is a destination
     if rules:
-        schedule = "" if rules == ["unlimited"] else "; ".join(rules)
-        request = client.geo_pb.SetBandwidthRequest(region=region, schedule=schedule)
-        limits = client.change(client.geo.SetBandwidth, request)
-    else:
-        limits = client.ask(client.geo.GetBandwidth, client.geo_pb.GetBandwidthRequest(region=region))
+        if not region:
+            raise typer.BadParameter("specify the destination region")
+        schedule = None if rules == ["unlimited"] else "; ".join(rules).strip() or None
+        set_settings(client, sink, {"geo.bandwidth": schedule}, region=region)
+        limits = client.ask(client.geo.GetBandwidth, request)
     sink.table(geo_page.bandwidth_table(limits), as_document(limits))
 
 

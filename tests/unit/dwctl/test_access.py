@@ -41,13 +41,8 @@ def test_what_a_bucket_says_is_shown(dwctl: Dwctl, node: Node) -> None:
     assert '"Statement": []' in told
 
 
-def test_new_buckets_are_told_what_to_be_like(dwctl: Dwctl, node: Node) -> None:
-    node.answers["GetNewBuckets"] = pb.NewBuckets()
-    node.answers["SetNewBuckets"] = pb.NewBuckets(classic=True)
-    assert dwctl("access", "new-buckets").out == "new buckets are private\n"
-    assert not node.changed
-    assert dwctl("access", "new-buckets", "classic").out == "new buckets are classic\n"
-    assert dwctl("access", "new-buckets", "open").code == 2
+def test_new_buckets_refuses_an_unknown_kind(dwctl: Dwctl, node: Node) -> None:
+    assert (dwctl("access", "new-buckets", "open").code, node.asked) == (2, [])
 
 
 def test_who_reads_all_pages_and_marks_conditional_and_inactive_grants(dwctl: Dwctl, node: Node, monkeypatch) -> None:

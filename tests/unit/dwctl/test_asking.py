@@ -94,7 +94,7 @@ ADD_OR_TUNE = """
     layout auto; layout drop; node join-token; object put; object share; object unshare;
     operator add; operator renew; raft compact;
     bucket survive; node maintenance off; node maintenance on;
-    profile tier; runbook answer; runbook test;
+    runbook answer; runbook test;
     raft transfer; remote add; scrub period; storage-class set; token create; user create; user enable; user quota;
     shard mode pause; shard mode resume; shard mode set; sql cancel; sql table create;
     alert ack; alert channels add; alert escalation remove; alert escalation set; alert outbox retry; alert resolve;
@@ -134,6 +134,7 @@ RISKY_OPTIONS = {
     "node restart": ("--pending",),
     "object cp": ("-r",),
     "object delete": ("--prefix", "old/"),
+    "profile tier": ("enterprise",),
     "shard split": ("--at", "photos/m"),
     "region seed": ("--serve-now",),
 }
@@ -190,6 +191,7 @@ def test_nothing_is_changed_without_yes_when_nobody_can_be_asked(
         "PlanClassChange": classes_pb2.ClassChanges(gain_lock=["thing"]),
         "ListClassProposals": classes_pb2.ListClassProposalsReply(proposals=[{"name": "thing"}]),
         "PlanSettings": settings_pb2.SettingsChange(changes=True, dangers=["Objects expire."]),
+        "ListClusterSettings": settings_pb2.ListClusterSettingsReply(settings=[{"value": "smb"}]),
         "RehearseRunbook": runbooks_pb2.RunbookRun(),
         "GetRunbookRun": runbooks_pb2.RunbookRun(steps=[runbooks_pb2.RunbookStep(step="go", wants="approval")]),
         "ChangeMembers": consensus_pb2.ChangeMembersReply(group=1, membership="pinned"),

@@ -84,7 +84,7 @@ def test_every_row_of_the_spellings_names_a_parameter() -> None:
     ("line", "sent"),
     [
         ("token create ci --role Reader --days 2w --output JSON", "days: 14"),
-        ("layout auto TRUE", "automatic: true"),
+        ("layout auto FALSE", 'value: "off"'),
         ("audit query --outcome Refused", 'outcome: "refused"'),
         ("events --since 2020-03-01", "since_unix_ms: 1583020800000"),
         ("audit query --until 2020-03-01T00:00:00.0006", "until_unix_ms: 1583020800001"),

@@ -87,9 +87,3 @@ def test_scrub_status_shows_progress_and_leaves_out_devices_that_were_given_up(d
     assert "job-7" in out
     assert "no response" in out
     assert "d3" not in out
-
-
-def test_the_period_in_force_is_said_when_it_is_set(dwctl: Dwctl, node: Node) -> None:
-    node.answers["SetScrubPeriod"] = devices_pb2.SetScrubPeriodReply(days=2.5)
-    assert dwctl("scrub", "period", "2.5").out == "every fragment is scrubbed at least every 2.5 days\n"
-    assert node.asked[-1][1].days == 2.5

@@ -15,7 +15,7 @@ import pytest
 
 from dwctl.commands.regions import geo as verbs
 from dwd.api.admin.rpc.geo import GeoServicer
-from dwd.base.errors import Unavailable
+from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.replication import Rule
 from dwd.base.settings.frameworks import ENABLED
@@ -26,6 +26,7 @@ from dwd.meta.core.control.rows import Role
 from dwd.meta.core.shard.replication import anti_entropy as survey
 from dwd.meta.core.shard.replication.queries import SurveyKey, SurveyPending
 from dwd.net.rpc.guard import bind_caller
+from dwd.pb.admin.v1 import geo_pb2
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import anti_entropy, shard_config
 from dwd.regions.replication.tree import CompareRoot, TellLeaves, TellSightings
@@ -239,18 +240,27 @@ async def test_bytes_wait_for_tokens_until_the_limit_is_lifted(
     world: World, geo: Geo, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     eu, us = world.sites
-    assert (await geo(eu, "bandwidth", "us", "fast")).code == 2
-    await geo(eu, "bandwidth", "us", "Mon-Sun 1MiB/s", "2MiB/s")
+    context: Any = SimpleNamespace(meta=eu.meta, regions=eu.parts, clock=CLOCK, deadline=lambda *_: soon())
+
+    async def limit(schedule: str) -> None:
+        with bind_caller(operator("ann")):
+            await GeoServicer(context).SetBandwidth(
+                geo_pb2.SetBandwidthRequest(region="us", schedule=schedule), context
+            )
+
+    with pytest.raises(InvalidArgument):
+        await limit("fast")
+    await limit("Mon-Sun 1MiB/s; 2MiB/s")
     assert (await geo(eu, "bandwidth", "--json")).document["limits"][0]["bytes_per_second"] == 2**20
     for size in (1_000, BLOCK_BYTES + 1):
         asked: list[int] = []
         monkeypatch.setattr(TokenBucket, "take", lambda _, units, asked=asked: asked.append(units) or 0.01)
-        await geo(eu, "bandwidth", "us", "1MiB/s")
+        await limit("1MiB/s")
         await eu.put(str(size), os.urandom(size))
         await until(asked.copy)
         assert "throttled" in (await geo(eu, "status")).out
         assert (asked[0], await us.get(str(size))) == (min(size, BLOCK_BYTES), None)
-        await geo(eu, "bandwidth", "us", "unlimited")
+        await limit("")
         await world.converge()
 
 

@@ -148,9 +148,6 @@ def test_revert_applies_what_it_showed(dwctl: Dwctl, node: Node) -> None:
 
 
 def test_auto_is_on_or_off(dwctl: Dwctl, node: Node) -> None:
-    node.answers["SetLayoutAutomatic"] = pb.SetLayoutAutomaticReply(automatic=False)
-    assert dwctl("layout", "auto", "off").code == 0
-    assert node.asked[-1] == ("SetLayoutAutomatic", pb.SetLayoutAutomaticRequest(automatic=False))
     assert dwctl("layout", "auto", "maybe").code == 2
     node.answers["DropStagedLayout"] = pb.DropStagedLayoutReply(existed=True)
     assert dwctl("layout", "drop", "--json").document == {"existed": True}

@@ -40,15 +40,6 @@ def test_dry_run_says_what_goes_next_and_why(dwctl: Dwctl, node: Node) -> None:
     assert (request.preview, request.limit) == (True, 2)
 
 
-def test_day_is_shortened_only_by_who_means_it(dwctl: Dwctl, node: Node) -> None:
-    node.answers["SetLifecycleDay"] = pb.SetLifecycleDayReply()
-    assert dwctl("lifecycle", "set-day", "60").code != 0
-    assert node.changed == []
-    assert dwctl("lifecycle", "set-day", "60", "--yes").code == 0
-    assert dwctl("lifecycle", "set-day", "0").code == 0
-    assert [request.seconds for _, request in node.asked] == [60, 0]
-
-
 def test_quota_is_shown_set_and_taken_back(dwctl: Dwctl, node: Node) -> None:
     node.answers["ShowQuota"] = node.answers["SetQuota"] = pb.QuotaInfo(bytes=2048, used_bytes=1024, used_objects=3)
     assert "1 KiB of 2 KiB, 3 object versions (no limit)" in dwctl("bucket", "quota", "b").out

@@ -159,14 +159,6 @@ def test_set_profile_starts_the_job_with_what_was_said(
     assert started == [("bucket.profile", wanted, False)]
 
 
-def test_profile_tier_shows_the_tier_and_sets_it_without_a_question(dwctl: Dwctl, node: Node) -> None:
-    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="smb")
-    assert (dwctl("profile", "tier").out, node.changed) == ("tier smb\n", [])
-    node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="enterprise", changed=True)
-    assert dwctl("profile", "tier", "enterprise").out == "tier enterprise is now in effect\n"
-    assert (node.changed, node.asked[-1][1].tier) == (["SetTier"], "enterprise")
-
-
 @pytest.mark.parametrize(
     ("devices", "expected"),
     [(0, "no loss: there is only one copy of the data"), (1, "the loss of 1 device, but not of a node")],

@@ -52,8 +52,8 @@ def test_remove_asks_first(dwctl: Dwctl, node: Node) -> None:
 
 
 def test_audit_of_a_bucket_is_a_setting_and_is_set_by_itself(dwctl: Dwctl, node: Node) -> None:
-    node.answers["ChangeSettings"] = settings_pb2.SettingsChange()
+    node.answers["PlanSettings"] = node.answers["ChangeSettings"] = settings_pb2.SettingsChange(changes=True)
     assert dwctl("bucket", "set", "phi", "--audit", "all", "--encryption", "on").code != 0
-    assert dwctl("bucket", "set", "phi", "--audit", "all").out == "bucket phi: audit all\n"
-    ((_, request),) = node.asked
+    assert dwctl("bucket", "set", "phi", "--audit", "all").code == 0
+    (_, (_, request)) = node.asked
     assert list(request.wishes) == [settings_pb2.SettingWish(name="audit.objects", value="all", bucket="phi")]

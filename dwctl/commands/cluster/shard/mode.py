@@ -40,7 +40,7 @@ def set_(
     ] = None,
     dry_run: DryRunFlag = False,
 ) -> None:
-    """Set the sharding mode. It takes effect in the next measurement window."""
+    """Set the sharding mode. It takes effect in the next measurement window. It is the setting shards.mode."""
     advice = {} if advise is None else {"shards.dry_run": "on" if advise else None}
     _apply_settings(client, sink, {"shards.mode": mode, **advice}, dry_run)
 
