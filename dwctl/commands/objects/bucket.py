@@ -181,8 +181,7 @@ def set_(
     if replaces and not policy:
         raise InvalidArgument("dwctl.usage", "--replaces applies only to the policy", hint="pass --policy too")
     if audit:
-        wish = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
-        change_settings(client, sink, client.settings_pb.SettingsChangeRequest(wishes=[wish]))
+        _set_audit_level(client, sink, name, audit)
         return
     if owner:
         sink.print_result(*_set_owner(client, name, owner))
@@ -205,6 +204,11 @@ def set_(
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
     warn_of_other_meaning(client, sink, documents.get("policy", ""), name)
+
+
+def _set_audit_level(client: Client, sink: Output, name: str, audit: str) -> None:
+    wish = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
+    change_settings(client, sink, client.settings_pb.SettingsChangeRequest(wishes=[wish]))
 
 
 def _set_owner(client: Client, name: str, owner: str) -> tuple[dict[str, Any], str]:
