@@ -115,6 +115,8 @@ VERBS = {
     "login": "dwctl.commands.api.login",
     "doctor": "dwctl.commands.features.diagnosis.doctor",
     "events": "dwctl.commands.cluster.events",
+    "trace": "dwctl.commands.features.diagnosis.trace",
+    "logs": "dwctl.commands.features.diagnosis.logs",
     "du": "dwctl.commands.features.du",
     "why": "dwctl.commands.features.diagnosis.why",
     "what-if": "dwctl.commands.cluster.what_if",
@@ -146,7 +148,7 @@ HEADINGS = {
         "certificate",
     ),
     "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "undo", "drill", "runbook", "what-if"),
-    "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
+    "Monitoring": ("trace", "logs", "metrics", "slo", "job", "worker", "config", "debug"),
     "Security and compliance": ("security", "approval", "audit", "compliance", "incident", "validate"),
     "Scripting and development": ("export", "diff", "apply", "context", "login", "wait", "completion", "dev"),
 }

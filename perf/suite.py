@@ -55,6 +55,7 @@ QUICK = {
     "migration": "--rounds 1",
     "migrations": "--objects 200_000",
     "groups": "--groups 50 100",
+    "trace": "--quick",
     "top": "--seconds 10",
     "metric_history": "--quick",
     "compliance": "--rounds 2 --seconds 1",

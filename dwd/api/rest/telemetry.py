@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import structlog
 
-from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, finish_trace
+from dwd.api.s3.telemetry import ONLY_COUNTED, AccessRecord, finish_trace, offer_to_traces
 from dwd.base.clock import Clock
-from dwd.runtime.observability import metrics
+from dwd.runtime.observability import metrics, watched_requests
 from dwd.runtime.observability.metrics import Audience
 
 _REQUESTS = metrics.counter(
@@ -39,6 +39,8 @@ def count_rejection(limit: str) -> None:
 
 def record_request(record: AccessRecord, seconds: float, clock: Clock) -> None:
     """Records the request's metrics, and logs authentication failures, denials and server errors."""
+    if watched_requests.BUFFERS:
+        offer_to_traces(record, "rest", seconds, clock)
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, finish_trace(record, "rest", seconds, clock), operation=record.operation)
     if record.error and record.error not in ONLY_COUNTED and (record.status in {401, 403} or record.status >= 500):

@@ -6,13 +6,12 @@ import re
 from collections.abc import Mapping
 from urllib.parse import unquote
 
-from dwd.api.s3.telemetry import AccessRecord
+from dwd.api.s3.telemetry import NAME_CHARACTERS_MAX, AccessRecord
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import DwError, Unauthenticated
 from dwd.base.escaping import escape_invisible
 from dwd.net.middleware.refusal_log import Refusal
 
-NAME_CHARACTERS_MAX = 128
 MESSAGE_CHARACTERS_MAX = 300
 _KEY_IN_HEADER = re.compile(r"Credential=([^/,]{1,128})|^AWS ([^:]{1,128}):")
 _KEY_IN_QUERY = re.compile(r"[?&](?:X-Amz-Credential|AWSAccessKeyId)=([^&]{1,384})")

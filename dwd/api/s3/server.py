@@ -84,7 +84,7 @@ from dwd.runtime.turns import run_in_steps
 HASH_THREADS = 2
 LAST_LOGS_SECONDS = 2.0
 _NO_REPLY = Reply()
-_LISTEN = Operation.LISTEN.value
+_MAY_STAY_OPEN = frozenset({Operation.LISTEN.value, Operation.MINIO_ADMIN.value})
 _ADMITTED_BY_HANDLER = (Operation.POST_OBJECT, Operation.STS, Operation.MINIO_ADMIN)
 """The operations whose sender or action only the handler knows."""
 
@@ -239,7 +239,7 @@ class S3Server:
             keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
             close = not keep_alive or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
-            if record.operation == _LISTEN:  # it stays open, which is neither load nor latency
+            if record.operation in _MAY_STAY_OPEN:  # a stream is neither load nor latency
                 ticket.release_slot()
                 answered = self._clock.monotonic()
             outcome = await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
@@ -489,6 +489,7 @@ class S3Server:
         if is_refusal(reply.status, record):
             refusal = describe_refusal(error, reply.status, target, headers, record, self._clock.unix_ms())
             self._middleware.refusals.add(refusal)
+            record.reason, record.credential = refusal.message, refusal.key
         return reply
 
     def _reject_malformed(self) -> web.StreamResponse:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -10,15 +11,16 @@ import structlog
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import Operation
 from dwd.base.clock import Clock
+from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.slo.meter import SloMeter
 from dwd.base.slo.objectives import RequestClass
 from dwd.net.http.proxies import Sender
 from dwd.objects.access.facts import RequestFacts
-from dwd.runtime.observability import metrics, sampling
+from dwd.runtime.observability import metrics, sampling, watched_requests
 from dwd.runtime.observability.busiest import BUCKETS
 from dwd.runtime.observability.logs import UNLIMITED
 from dwd.runtime.observability.metrics import Audience, Exemplar
-from dwd.runtime.observability.tracing import Attribute, Recording
+from dwd.runtime.observability.tracing import Attribute, Recording, sum_steps
 
 _REQUESTS = metrics.counter(
     "dwd.gateway.requests",
@@ -86,6 +88,7 @@ ANSWERS = frozenset({404, 409, 412, 416})
 Every other 4xx, and 501, means that the request was invalid.
 """
 NOT_OFFERED = 501
+NAME_CHARACTERS_MAX = 128
 
 Classes = Mapping[str, RequestClass]
 """Maps each operation that has a latency SLO to its class of requests.
@@ -122,6 +125,8 @@ class AccessRecord:
     status: int = 0
     error: str = ""
     s3_error: str = ""
+    reason: str = ""
+    """Why the request was refused or failed, without the object's key."""
     broken: str = ""
     """The error code, if this node rather than the client aborted the response."""
     is_shed: bool = False
@@ -184,10 +189,45 @@ def finish_trace(record: AccessRecord, interface: str, seconds: float, clock: Cl
     return Exemplar(seconds, clock.unix_ms(), record.request_id, trace_id) if trace_id else None
 
 
+def offer_to_traces(record: AccessRecord, interface: str, seconds: float, clock: Clock, waited: float = 0.0) -> None:
+    """Gives a finished request to the running traces whose filters select it. Call it before `finish_trace`."""
+    line = ""
+    for wanted in watched_requests.list_filters(clock.monotonic()):
+        if wanted.matches(record.bucket, record.caller, record.credential, record.status, seconds):
+            line = line or _describe_for_trace(record, interface, seconds, clock.unix_ms(), waited)
+            watched_requests.BUFFERS[wanted].add(line)
+
+
+def _describe_for_trace(record: AccessRecord, interface: str, seconds: float, unix_ms: int, waited: float) -> str:
+    steps = {} if record.trace is None else sum_steps(record.trace)
+    fields = {
+        "unix_ms": unix_ms,
+        "request_id": record.request_id,
+        "interface": interface,
+        "user": record.caller,
+        "access_key": record.credential[:NAME_CHARACTERS_MAX],
+        "address": record.sender.address,
+        "method": record.method,
+        "operation": record.operation,
+        "bucket": record.bucket[:NAME_CHARACTERS_MAX],
+        "key": record.key[:KEY_BYTES_MAX],
+        "status": record.status,
+        "received_bytes": record.bytes_in,
+        "sent_bytes": record.bytes_out,
+        "duration_us": round(seconds * 1e6),
+        "steps_us": steps | {"client": round(waited * 1e6)} if waited > 0 else steps,
+        "error": record.s3_error or record.error,
+        "reason": record.reason,
+    }
+    return json.dumps(fields)
+
+
 def record_request(
     record: AccessRecord, seconds: float, clock: Clock, *, log: bool, waited_seconds: float = 0.0
 ) -> None:
     """Records a finished request's metrics and trace, and logs it if needed."""
+    if watched_requests.BUFFERS:
+        offer_to_traces(record, "s3", seconds, clock, waited_seconds)
     _REQUESTS.add(1, operation=record.operation, status=record.status)
     _SECONDS.record(seconds, finish_trace(record, "gateway", seconds, clock), operation=record.operation)
     _WORK_SECONDS.record(max(0.0, seconds - waited_seconds), operation=record.operation)

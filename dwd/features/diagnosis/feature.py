@@ -1,10 +1,11 @@
-"""Finds problems: `dwctl doctor`, `dwctl top`, refused requests and support bundles."""
+"""Finds problems: `dwctl doctor`, `dwctl top`, traces, logs, refused requests and support bundles."""
 
 from dwd.api.admin.points import EXPLAINERS
 from dwd.api.plugins.access import RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.net.middleware.request import Effect
 
 FEATURE = Feature(
     name="diagnosis",
@@ -21,6 +22,8 @@ FEATURE = Feature(
                 "ShowLinks": STATUS,
                 "ListRefusals": STATUS,
                 "GetRefusals": Access(nodes=True, without_control=True),
+                "FollowFeed": Access(roles=RUNNING, without_control=True, effect=Effect.INSPECT),
+                "ReadFeed": Access(nodes=True, without_control=True),
                 "GetLinks": Access(nodes=True, without_control=True),
                 "GetTraffic": Access(nodes=True, without_control=True),
                 "GetPiece": Access(roles=RUNNING, nodes=True, without_control=True),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 from functools import cache, partial
 
@@ -33,12 +34,12 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
 
     async def ListBucketUsage(self, request: pb.ListBucketUsageRequest, context: Context) -> pb.UsagePage:
         await self._meta.refresh_view(deadline=self._context.deadline())
-        rows = [self._find_bucket(request.bucket)] if request.bucket else await self._list_buckets(request.after)
+        peer = peer_of(context)
+        scope = scope_of(self._meta.view, peer.name, peer.key)
+        rows = [self._find_bucket(request.bucket, scope)] if request.bucket else await self._list_buckets(request.after)
         buckets = {row.name: row for row in rows}
         trash = await Trash(self._meta, self._context.clock).totals(request.bucket)
         names = sorted(name for name in {*buckets, *(total.bucket for total in trash)} if name > request.after)
-        peer = peer_of(context)
-        scope = scope_of(self._meta.view, peer.name, peer.key)
         page = pb.UsagePage(next_after=names[BUCKETS_PER_PAGE - 1] if len(names) > BUCKETS_PER_PAGE else "")
         entries = {
             name: page.entries.add(name=name, created_unix_ms=stamp_ms(buckets[name].created) if name in buckets else 0)
@@ -62,8 +63,8 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         page = await next_folder_page(self._meta, query, deadline=self._context.deadline())
         return pb.UsagePage(entries=[asdict(folder) for folder in page.folders], next_after=page.next.hex())
 
-    def _find_bucket(self, name: str) -> BucketRow:
-        if (row := self._meta.view.bucket(name)) is None:
+    def _find_bucket(self, name: str, scope: Sequence[str] = ()) -> BucketRow:
+        if (row := self._meta.view.bucket(name)) is None or not is_bucket_in_scope(scope, name):
             raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl du`")
         return row
 

@@ -74,7 +74,7 @@ class _Child(ChildProcess):
     async def heartbeat(self) -> None:
         report = await invoke(self.line, DeviceServer.heartbeat, self._device.setup.pace())
         self.metrics.merge_increments(report.metrics)
-        recent_lines.add_child_lines(report.log)
+        recent_lines.add_child_lines(report.log, "device", self.pid)
         self.leaving = report.leaving
         self._device.record_status(self, report.status)
         self._device.setup.on_report(self._device, report)

@@ -31,6 +31,7 @@ from dwd.node.config.settings import Settings
 from dwd.objects.access.facts import RequestFacts
 from dwd.runtime.observability.increments import Increments
 from dwd.runtime.observability.recent_lines import NewLines
+from dwd.runtime.observability.watched_requests import NewRequests, RequestFilter
 
 ROUND = struct.Struct(">QQ")
 """The reply to a ReadIndex request: the Raft log index to read at, and the shard database's generation number."""
@@ -107,6 +108,8 @@ class DaemonState(_Message):
     is_overloaded: bool = False
     is_setting_up: bool = False
     """If true, a worker forwards every request to the daemon, which knows when the setup ends."""
+    traces: tuple[RequestFilter, ...] = ()
+    """The filters of the running traces."""
     sampling_secret: bytes = Field(default=b"", repr=False)
 
 
@@ -115,6 +118,7 @@ class WorkerReport(_Message):
 
     metrics: Increments
     log: NewLines
+    traced: NewRequests = ()
     reports: list[Report]
     leftovers: list[tuple[DeviceId, BlockId, int]]
     log_lines: list[tuple[str, bytes]]
@@ -180,7 +184,8 @@ def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
     """Encodes a reply's status and headers, and the request's details for logs and traces."""
     facts = record.facts or RequestFacts()
     head = {"status": reply.status, "length": reply.length, "object_bytes": reply.object_bytes}
-    fields = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]
+    fields = [record.caller, record.error, record.s3_error, record.reason, record.credential]
+    fields += [facts.auth_type, facts.signature_version]
     touched = [asdict(item) for item in reply.touched]
     return json.dumps([head, dict(reply.headers), touched, fields, reply.stream is not None, spans.decode()]).encode()
 
@@ -191,6 +196,6 @@ def decode_head(encoded: bytes, record: AccessRecord) -> tuple[Reply, bool, byte
     Returns the reply without its body, whether the body is streamed, and the daemon's trace spans.
     """
     head, headers, touched, fields, streams, spans = json.loads(encoded)
-    record.caller, record.error, record.s3_error, auth_type, version = fields
+    record.caller, record.error, record.s3_error, record.reason, record.credential, auth_type, version = fields
     record.facts = RequestFacts(auth_type=auth_type, signature_version=version)
     return Reply(**head, headers=headers, touched=[Touched(**item) for item in touched]), streams, spans.encode()

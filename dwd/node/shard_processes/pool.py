@@ -30,6 +30,7 @@ from dwd.node.shard_processes.connection import Connection
 from dwd.node.shard_processes.process import Reporter, ShardProcessConfig
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
+from dwd.runtime.observability.recent_lines import add_child_lines
 from dwd.runtime.tasks import Tasks
 
 CONNECTIONS = 4
@@ -82,6 +83,7 @@ class _Child(ChildProcess):
         while has_more:
             report = await invoke(self.line, Reporter.report)
             self._meter.merge(report.traffic)
+            add_child_lines(report.log, "shard", self.pid)
             self.leaving, has_more = report.leaving, report.has_more
 
     def call(self, request: Sequence[bytes]) -> list[bytes] | None:

@@ -30,6 +30,7 @@ from dwd.node.processes.methods import make_method_handlers
 from dwd.node.shard_processes.connection import Connection
 from dwd.runtime.allocator import TrimWorker
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.observability.recent_lines import NewLines, drain_new_lines
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import exit_if_out_of_memory
 from dwd.runtime.tasks import Tasks
@@ -54,6 +55,7 @@ class ShardReport:
     """A heartbeat reply, with each shard's write traffic since the last one. `leaving` is true after SIGTERM."""
 
     traffic: dict[GroupId, Traffic]
+    log: NewLines
     has_more: bool
     leaving: bool
 
@@ -68,7 +70,9 @@ class Reporter:
     async def report(self) -> ShardReport:
         exit_if_out_of_memory()
         traffic = self._meter.pop_counters(KEY_CHARACTERS_MAX)
-        return ShardReport(traffic=traffic, has_more=self._meter.has_more(), leaving=self.leaving)
+        return ShardReport(
+            traffic=traffic, log=drain_new_lines(), has_more=self._meter.has_more(), leaving=self.leaving
+        )
 
 
 def run_process(descriptor: int, open_server: OpenServer = lambda: nullcontext(MachineServer(OsFiles()))) -> None:

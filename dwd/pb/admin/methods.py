@@ -410,6 +410,10 @@ class AdminMethods(ABC):
         'Streams records as they are written. Each page contains the cursor to resume from.\n\ncursor: The sequence number to start at.'
         return self._call('audit', 'Audit', 'FollowAudit', {'filter': filter, 'cursor': cursor}, changing=True)
 
+    def follow_feed(self, *, filter: diagnosis_pb2.FeedFilter | dict[str, Any] | None = None, node: str | None = None, cursors: Mapping[str, diagnosis_pb2.FeedCursor | dict[str, Any]] | None = None) -> Iterator[diagnosis_pb2.FeedPage]:
+        'Streams the requests or the log lines of all nodes for 30 seconds. Errors: InvalidArgument, NotFound (node).\n\nnode: The name or ID of a node. Empty means all nodes.\n\ncursors: To continue an earlier stream, the last cursor of each node, by its name.'
+        return self._call('diagnosis', 'Diagnosis', 'FollowFeed', {'filter': filter, 'node': node, 'cursors': cursors}, changing=True)
+
     def forecast_shards(self, *, shard: int | None = None) -> shards_pb2.ForecastShardsReply:
         'Returns the load forecast and the error of earlier forecasts. Errors: NotFound, Unavailable (the control group has no leader).\n\nshard: The shard to forecast. 0 returns all shards, without their `checks`.'
         return self._call('shards', 'Shards', 'ForecastShards', {'shard': shard}, changing=False)
@@ -1133,6 +1137,10 @@ class AdminMethods(ABC):
     def read_anchors(self) -> Iterator[audit_pb2.AnchoredRoots]:
         'Reads and streams the roots that each anchor currently stores.'
         return self._call('audit', 'Audit', 'ReadAnchors', {}, changing=False)
+
+    def read_feed(self, *, filter: diagnosis_pb2.FeedFilter | dict[str, Any] | None = None, cursor: diagnosis_pb2.FeedCursor | dict[str, Any] | None = None) -> diagnosis_pb2.FeedPage:
+        'Returns the next page of the responding node. Nodes call this method on each other.'
+        return self._call('diagnosis', 'Diagnosis', 'ReadFeed', {'filter': filter, 'cursor': cursor}, changing=False)
 
     def read_object(self, *, bucket: str | None = None, key: str | None = None, etag: str | None = None, start: int | None = None, end: int | None = None) -> Iterator[bulk_pb2.ObjectChunk]:
         'Streams a byte range of an object. Errors: Conflict (the ETag has changed).'

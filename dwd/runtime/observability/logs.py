@@ -23,6 +23,7 @@ from collections import UserString
 from collections.abc import Callable, Hashable, Mapping, MutableMapping
 from dataclasses import dataclass
 from enum import Enum
+from functools import partial
 from threading import Lock, RLock
 from typing import Any, TextIO
 
@@ -45,6 +46,7 @@ KINDS_MAX = 1_000
 """The maximum number of (logger, event) pairs with their own token bucket. Further pairs share one bucket."""
 UNLIMITED = "_unlimited"
 """A field that exempts a line from rate limiting, for logs that an operator has requested in full."""
+_UNKEPT = "_unkept"
 REDACT_DEPTH_MAX = 6
 """Values nested deeper than this are redacted entirely."""
 
@@ -131,11 +133,8 @@ def configure(
     """
     target = stream if stream is not None else sys.stderr
     terminal = target.isatty()
-    render = (
-        _build_json_renderer()
-        if as_json or (as_json is None and not terminal)
-        else _build_console_renderer(colors=terminal)
-    )
+    is_json = as_json or (as_json is None and not terminal)
+    render = [_build_renderer(None if is_json else _build_console_renderer(colors=terminal))]
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.processors.add_log_level,
@@ -155,17 +154,36 @@ def configure(
 
 def render_line(event: str, **fields: object) -> str:
     """Returns the line that this process would write for an event, and writes nothing."""
-    line: Any = {"event": event, **fields}
+    line: Any = {"event": event, **fields, _UNKEPT: True}
     for processor in structlog.get_config()["processors"]:
         line = processor(None, "debug", line)
     return str(line)
 
 
+def _run_processors(processors: list[Processor], logger: WrappedLogger, method: str, line: Any) -> str:
+    for processor in processors:
+        line = processor(logger, method, line)
+    return str(line)
+
+
+def _build_renderer(as_text: list[Processor] | None) -> Processor:
+    """Returns the last processor. It keeps each line in memory as JSON, even if the output is text."""
+    as_json = _build_json_renderer()
+
+    def render(logger: WrappedLogger, method: str, event: EventDict) -> str:
+        is_kept = not event.pop(_UNKEPT, False)
+        line = _run_processors(as_json, logger, method, dict(event))
+        if is_kept:
+            recent_lines.ALL.add(line)
+            if event["level"] not in {"debug", "info"}:
+                recent_lines.WARNINGS.add(line)
+        return line if as_text is None else _run_processors(as_text, logger, method, event)
+
+    return render
+
+
 def _build_rate_limiter(budget: LogBudget, processors: list[Processor]) -> Processor:
-    def render(logger: WrappedLogger, method: str, line: Any) -> str:
-        for processor in processors:
-            line = processor(logger, method, line)
-        return str(line)
+    render = partial(_run_processors, processors)
 
     def render_if_admitted(logger: WrappedLogger, method: str, event: EventDict) -> str:
         if event.pop(UNLIMITED, False) or method == "debug":
@@ -208,7 +226,6 @@ class _LineWriter:
         self._stream = stream
 
     def msg(self, line: str) -> None:
-        recent_lines.ALL.add(line)
         try:
             with _write_lock:
                 self._stream.write(line + "\n")
@@ -216,12 +233,7 @@ class _LineWriter:
         except (OSError, ValueError):
             _DROPPED.add()
 
-    def warning(self, line: str) -> None:
-        recent_lines.WARNINGS.add(line)
-        self.msg(line)
-
-    debug = info = msg
-    error = critical = warning
+    debug = info = warning = error = critical = msg
 
 
 _write_lock = Lock()
@@ -245,7 +257,7 @@ class _StandardLogHandler(logging.Handler):
         try:
             line = self.format(record)
             self._budget.charge(kind, len(line))
-            self._line.warning(line)
+            self._line.msg(line)
         except Exception:  # noqa: BLE001 - a library's malformed log call must not reach the code that made it
             _DROPPED.add()
 

@@ -10,6 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.runtime.observability.metrics import Audience, counter
 from dwd.runtime.observability.tracing import SPANS_MAX, Attribute, Recording
+from dwd.runtime.observability.watched_requests import BUFFERS
 
 SLOW_BYTES_PER_SECOND = 10 * MIB
 """The assumed transfer rate of a request's or response's body.
@@ -116,11 +117,11 @@ def install_sampler(sampler: Sampler | None) -> None:
 
 
 def begin_request(clock: Clock) -> Recording | None:
-    """Starts a request's trace and returns its root span, or None if tracing is off.
+    """Starts a request's trace and returns its root span, or None if nobody exports or watches traces.
 
     The trace becomes the current one. The same task must pass the root span to `end_request`.
     """
-    return None if _Process.sampler is None else Recording(clock, "").__enter__()
+    return None if _Process.sampler is None and not BUFFERS else Recording(clock, "").__enter__()
 
 
 def end_request(

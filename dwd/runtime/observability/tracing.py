@@ -15,7 +15,7 @@ import json
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
-from typing import NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -23,8 +23,12 @@ from dwd.base.errors import DwError
 SPANS_MAX = 128
 RETURNED_BYTES_MAX = 16_384
 """The size limit for the encoded spans that another node returns. Larger results are dropped."""
+_WRAPPERS = ("objects.", "gateway.")
+"""The spans that say too little about what a request waited for."""
 
 Attribute = str | int
+_Step = tuple[float, float, str]
+"""The start, the end and the name of a span."""
 
 _OFF: AbstractContextManager[None] = nullcontext()
 _current: ContextVar[Span | None] = ContextVar("span", default=None)
@@ -156,6 +160,38 @@ def record_shared_span(name: str, parents: Iterable[Span | None]) -> Iterator[No
 def encode_duration_span(name: str, microseconds: int, **attributes: Attribute) -> bytes:
     """Encodes a span for `Span.attach_remote_spans`, for a peer that reported only a duration."""
     return json.dumps([name, 0, microseconds, "", attributes, []]).encode()
+
+
+def sum_steps(root: Span) -> dict[str, int]:
+    """Returns the microseconds that a request spent in each kind of step. Concurrent steps of one kind count once."""
+    steps = _list_steps(root.children, root.trace.clock.monotonic())
+    sums: dict[str, int] = {}
+    counted_until: dict[str, float] = {}
+    for began, ended, name in sorted(steps):
+        start = max(began, counted_until.get(name, began))
+        counted_until[name] = max(start, ended)
+        sums[name] = sums.get(name, 0) + round((counted_until[name] - start) * 1e6)
+    return sums
+
+
+def _list_steps(children: Iterable[Span | Returned], now: float, origin: float = 0.0) -> list[_Step]:
+    """Lists the outermost spans. One of _WRAPPERS is replaced by the steps in it, if it has any."""
+    steps: list[_Step] = []
+    for child in children:
+        if isinstance(child, Returned):
+            steps += () if child.node else _list_packed_steps(json.loads(child.encoded)[5], origin)
+        else:
+            inner = _list_steps(child.children, now, child.began) if child.name.startswith(_WRAPPERS) else ()
+            steps += inner or [(child.began, child.ended or now, child.name)]
+    return steps
+
+
+def _list_packed_steps(children: list[Any], origin: float) -> list[_Step]:
+    steps: list[_Step] = []
+    for name, start, end, _, _, below in (child for child in children if isinstance(child[0], str)):
+        inner = _list_packed_steps(below, origin) if name.startswith(_WRAPPERS) else ()
+        steps += inner or [(origin + start / 1e6, origin + end / 1e6, name)]
+    return steps
 
 
 def _pack_span(entry: Span | Returned, origin: float, trace_end: float) -> list[object]:

@@ -29,6 +29,8 @@ SERIES |= {"QueryMetricsReply.step_seconds": 60, "QueryMetricsReply.unreachable"
 SERIES |= {"MetricResult.query": {"metric": "dwd.gateway.sent", "read": "rate", "by": ["node"]}}
 SERIES |= {"MetricSeries.labels": {"node": "n2"}, "MetricSeries.points": WAVE}
 USAGE: dict[str, Any] = {"UsagePage.next_after": "", "SpaceUsage.name": "photos", "SpaceUsage.created_unix_ms": 1}
+FEED: dict[str, Any] = {"FeedPage.error": "", "FeedPage.missed": 0, "FeedPage.was_interrupted": False}
+FEED |= {"FeedPage.ends_round": True, "TracedRequest.status": 403, "LogLine.level": "warning"}
 SIZES: dict[str, Any] = {"MetricSeries.labels": {"bucket": "photos"}, "MetricSeries.points": WAVE}
 BUDGET: dict[str, Any] = {"Objective.name": "availability", "Objective.target": 0.999, "Objective.unit": "requests"}
 BUDGET |= {"ObjectiveStanding.state": "burning", "ObjectiveStanding.attained": 0.9996, "SloPeriod.name": "30 days"}
@@ -184,6 +186,8 @@ INSTEAD = (
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),
+    Line("trace --limit 1", FEED),
+    Line("logs", FEED),
     Line("du", USAGE),
     Line("du photos/2026/", USAGE),
     Line("du --since 7d", USAGE | SIZES),

@@ -56,7 +56,7 @@ READ = """
     operator list; operator show; profile explain; profile list; raft member list; raft status; remote list;
     runbook history; runbook lint; runbook list; runbook show; runbook status;
     scrub status; status; storage-class list; token list; token show; user list; user show; validate explain;
-    trash list; validate test; wait; what-if; why; events; du;
+    trash list; validate test; wait; what-if; why; events; du; trace; logs;
     shard forecast; shard history; shard hot; shard list; shard mode explain; shard show;
     sql history; sql query; sql running; sql table list; sql table show; sql usage;
     topology autopilot; topology goals; topology tree;

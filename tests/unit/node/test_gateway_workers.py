@@ -224,7 +224,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     meter.set_objectives(default_objectives(Tier.SMB))
     found = WorkerReport(
         metrics=Increments(),
-        log=NewLines(lines=[], warnings=[]),
+        log=NewLines(),
         reports=[report],
         leftovers=[(DeviceId(2**63 - 1), block, 3)],
         log_lines=[],

@@ -43,7 +43,7 @@ async def test_stop_does_not_wait_out_the_patience_for_a_silent_worker(monkeypat
 
 @pytest.mark.parametrize("cause", ["request", "news", "connection"])
 async def test_idle_worker_rests_until_it_is_needed(cause: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    report = Mock(log=NewLines(lines=[], warnings=[]), more=False, is_idle=True)
+    report = Mock(log=NewLines(), traced=(), more=False, is_idle=True)
     monkeypatch.setattr(WorkerReport, "model_validate_json", lambda _: report)
     handler = Mock()
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as client:

@@ -15,7 +15,7 @@ from enum import Flag, auto
 from dwd.api.admin.context import AdminContext
 from dwd.api.iam.access import require_grant
 from dwd.api.iam.handler import IamApi
-from dwd.api.iam.minio import key_routes, policy_routes, store_routes, user_routes
+from dwd.api.iam.minio import key_routes, policy_routes, store_routes, trace_route, user_routes
 from dwd.api.iam.minio.admin_call import AdminCall
 from dwd.api.iam.minio.encryption import BodyCipher
 from dwd.api.iam.minio.metrics import MinioMetrics
@@ -102,6 +102,10 @@ class MinioAdminApi:
     async def __call__(self, exchange: Exchange, credential: Credential) -> Reply:
         head, request = exchange.head, exchange.request
         path = _PATH.fullmatch(head.raw_path)
+        if path and (head.method, path[1]) == ("GET", "trace"):
+            request.action, request.effect = "iam:Trace", Effect.INSPECT
+            await exchange.middleware.admit(request)
+            return await trace_route.open_trace(self._context, exchange, credential)
         if path is None or (route := ROUTES.get(f"{head.method} {path[1]}")) is None:
             raise unsupported_call_error(head.raw_path)
         request.action = f"iam:{route.action}"

@@ -100,8 +100,8 @@ def unsupported_call_error(path: str) -> InvalidArgument:
     advice = "Set webhook targets with MINIO_NOTIFY_WEBHOOK_* or `dwctl remote add`. " if "config" in path else ""
     return InvalidArgument(
         "s3.not_implemented",
-        "This server is dwd. Of MinIO's admin API, it has users, groups, policies, access keys, info and quotas. "
-        f"{advice}For the rest, see `dwctl --help`",
+        "This server is dwd. Of MinIO's admin API, it has users, groups, policies, access keys, info, quotas "
+        f"and trace. {advice}For the rest, see `dwctl --help`",
     )
 
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -14,6 +15,8 @@ import grpc
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.rpc.events import event_message
+from dwd.api.admin.rpc.feeds.follow import follow_feed
+from dwd.api.admin.rpc.feeds.local import read_local_feed
 from dwd.api.admin.rpc.healing import fetch_heal_status
 from dwd.api.admin.rpc.jobs import job_info
 from dwd.api.admin.rpc.shards import ShardsServicer
@@ -50,6 +53,8 @@ _SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]
     Source.GOALS: sources.read_goal_facts,
     Source.POLICIES: sources.read_policy_facts,
 }
+FEED_SECONDS = 30.0
+"""How long a stream lasts. Its reader then asks again, which checks the reader's rights again."""
 JOBS_MAX = 100
 EVENTS_MAX = 50
 ALERTS_MAX = 100
@@ -91,6 +96,17 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
 
     async def GetRefusals(self, request: pb.ListRefusalsRequest, context: Context) -> pb.ListRefusalsReply:
         return await refusals.read_local_refusals(self._context, request.caller)
+
+    async def FollowFeed(self, request: pb.FeedRequest, context: Context) -> AsyncIterator[pb.FeedPage]:
+        end = self._context.clock.monotonic() + FEED_SECONDS
+        async with aclosing(follow_feed(self._context, request)) as pages:
+            async for page in pages:
+                yield page
+                if page.ends_round and self._context.clock.monotonic() >= end:
+                    return
+
+    async def ReadFeed(self, request: pb.ReadFeedRequest, context: Context) -> pb.FeedPage:
+        return await read_local_feed(self._context, request)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:
         return pb.PingReply()

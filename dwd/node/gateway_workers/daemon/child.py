@@ -16,7 +16,7 @@ from dwd.node.gateway_workers.local_socket import open_local_socket
 from dwd.node.gateway_workers.messages import DaemonState, WorkerConfig, WorkerReport
 from dwd.node.processes.calls import STALL_SECONDS, IpcCall, IpcClient, Verb, log_if_bug, serve_ipc_calls
 from dwd.node.processes.child import ChildProcess, open_socket_pair, spawn
-from dwd.runtime.observability import recent_lines
+from dwd.runtime.observability import recent_lines, watched_requests
 from dwd.runtime.observability.busiest import BUCKETS
 from dwd.runtime.observability.increments import IncrementMerger
 from dwd.runtime.tasks import Tasks
@@ -75,7 +75,8 @@ class Child(ChildProcess):
             answer = await self.line.call(Verb.PULSE, 0, payload, deadline=self._clock.monotonic() + STALL_SECONDS)
             report = WorkerReport.model_validate_json(answer)
             self._metrics.merge_increments(report.metrics)
-            recent_lines.add_child_lines(report.log)
+            recent_lines.add_child_lines(report.log, "gateway", self.pid)
+            watched_requests.add_worker_requests(report.traced)
             BUCKETS.rerank_if_due(self._clock.monotonic())
             self._handler.apply_report(report)
             self.active, self.leaving = report.active, report.leaving

@@ -23,6 +23,7 @@ from dwd.node.gateway_workers.requests import decode_finished
 from dwd.node.metadata import Metadata
 from dwd.node.network import Network
 from dwd.node.processes.calls import Handlers, IpcCall, Verb
+from dwd.runtime.observability import watched_requests
 from dwd.runtime.tasks import Tasks
 
 
@@ -86,6 +87,7 @@ class WorkerRpcHandler:
             stopping=self._stopping(),
             is_overloaded=self._server.queue.is_overloaded(),
             is_setting_up=self._server.is_setting_up(),
+            traces=watched_requests.list_filters(self._server.clock.monotonic()),
             sampling_secret=self._middleware.sampling_secret,
         )
 

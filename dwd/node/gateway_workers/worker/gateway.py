@@ -51,7 +51,7 @@ from dwd.objects.credentials import ControlCredentials
 from dwd.objects.service import ObjectService
 from dwd.regions.failover.isolation import Isolation
 from dwd.runtime.allocator import TrimWorker
-from dwd.runtime.observability import recent_lines
+from dwd.runtime.observability import recent_lines, watched_requests
 from dwd.runtime.observability.increments import IncrementTracker
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.processes import exit_if_out_of_memory
@@ -213,6 +213,7 @@ class Gateway:
         return WorkerReport(
             metrics=self._tally.collect_increments(),
             log=recent_lines.drain_new_lines(),
+            traced=watched_requests.drain_new_requests(),
             reports=store.reports.take(REPORT_ITEMS_MAX),
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(REPORT_ITEMS_MAX)],
             log_lines=lines,
@@ -243,6 +244,7 @@ class Gateway:
         self._middleware.finished.set_sampling_secret(state.sampling_secret)
         self._databases.update_replicas(state.groups)
         self._server.meter.set_objectives(state.objectives)
+        watched_requests.adopt_filters(state.traces)
 
     async def _drain(self, _call: IpcCall) -> bytes:
         _ = self._tasks.spawn(self._shut_down_on_quorum_loss(), name="quorum watch")

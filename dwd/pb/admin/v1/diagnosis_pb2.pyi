@@ -142,6 +142,397 @@ class RefusedRequests(_message.Message):
 Global___RefusedRequests: _TypeAlias = RefusedRequests  # noqa: Y015
 
 @_typing.final
+class FeedRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class CursorsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___FeedCursor: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___FeedCursor | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    FILTER_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    CURSORS_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The name or ID of a node. Empty means all nodes."""
+    @_builtins.property
+    def filter(self) -> Global___FeedFilter: ...
+    @_builtins.property
+    def cursors(self) -> _containers.MessageMap[_builtins.str, Global___FeedCursor]:
+        """To continue an earlier stream, the last cursor of each node, by its name."""
+
+    def __init__(
+        self,
+        *,
+        filter: Global___FeedFilter | None = ...,
+        node: _builtins.str = ...,
+        cursors: _abc.Mapping[_builtins.str, Global___FeedCursor] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["filter", b"filter"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cursors", b"cursors", "filter", b"filter", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FeedRequest: _TypeAlias = FeedRequest  # noqa: Y015
+
+@_typing.final
+class ReadFeedRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FILTER_FIELD_NUMBER: _builtins.int
+    CURSOR_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def filter(self) -> Global___FeedFilter: ...
+    @_builtins.property
+    def cursor(self) -> Global___FeedCursor: ...
+    def __init__(
+        self,
+        *,
+        filter: Global___FeedFilter | None = ...,
+        cursor: Global___FeedCursor | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor", "filter", b"filter"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor", "filter", b"filter"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadFeedRequest: _TypeAlias = ReadFeedRequest  # noqa: Y015
+
+@_typing.final
+class FeedFilter(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    LOGS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def requests(self) -> Global___RequestFilter: ...
+    @_builtins.property
+    def logs(self) -> Global___LogFilter: ...
+    def __init__(
+        self,
+        *,
+        requests: Global___RequestFilter | None = ...,
+        logs: Global___LogFilter | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["feed", b"feed", "logs", b"logs", "requests", b"requests"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["feed", b"feed", "logs", b"logs", "requests", b"requests"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_feed: _TypeAlias = _typing.Literal["requests", "logs"]  # noqa: Y015
+    _WhichOneofArgType_feed: _TypeAlias = _typing.Literal["feed", b"feed"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_feed) -> _WhichOneofReturnType_feed | None: ...
+
+Global___FeedFilter: _TypeAlias = FeedFilter  # noqa: Y015
+
+@_typing.final
+class RequestFilter(_message.Message):
+    """Selects requests. A field that is empty or 0 selects all."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    STATUS_MIN_FIELD_NUMBER: _builtins.int
+    STATUS_MAX_FIELD_NUMBER: _builtins.int
+    DURATION_US_MIN_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    user: _builtins.str
+    status_min: _builtins.int
+    status_max: _builtins.int
+    duration_us_min: _builtins.int
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        user: _builtins.str = ...,
+        status_min: _builtins.int = ...,
+        status_max: _builtins.int = ...,
+        duration_us_min: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "duration_us_min", b"duration_us_min", "status_max", b"status_max", "status_min", b"status_min", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RequestFilter: _TypeAlias = RequestFilter  # noqa: Y015
+
+@_typing.final
+class LogFilter(_message.Message):
+    """Selects log lines. A field that is empty or 0 selects all."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEVEL_FIELD_NUMBER: _builtins.int
+    SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    level: _builtins.str
+    """The lowest level: "debug", "info", "warning" or "error"."""
+    since_unix_ms: _builtins.int
+    request_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        level: _builtins.str = ...,
+        since_unix_ms: _builtins.int = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["level", b"level", "request_id", b"request_id", "since_unix_ms", b"since_unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LogFilter: _TypeAlias = LogFilter  # noqa: Y015
+
+@_typing.final
+class FeedCursor(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUFFER_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
+    buffer: _builtins.str
+    position: _builtins.int
+    def __init__(
+        self,
+        *,
+        buffer: _builtins.str = ...,
+        position: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buffer", b"buffer", "position", b"position"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FeedCursor: _TypeAlias = FeedCursor  # noqa: Y015
+
+@_typing.final
+class FeedPage(_message.Message):
+    """What is new on one node. Each round has one page for each node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    REQUESTS_FIELD_NUMBER: _builtins.int
+    LINES_FIELD_NUMBER: _builtins.int
+    CURSOR_FIELD_NUMBER: _builtins.int
+    MISSED_FIELD_NUMBER: _builtins.int
+    WAS_INTERRUPTED_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    ENDS_ROUND_FIELD_NUMBER: _builtins.int
+    COMPLETE_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    missed: _builtins.int
+    """The number of entries that were dropped before they could be read."""
+    was_interrupted: _builtins.bool
+    """Whether an unknown number was missed, for example because the node restarted."""
+    error: _builtins.str
+    """Why the node did not answer."""
+    ends_round: _builtins.bool
+    complete_since_unix_ms: _builtins.int
+    """In a log's first page: of earlier lines, the node has at most the warnings."""
+    @_builtins.property
+    def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___TracedRequest]: ...
+    @_builtins.property
+    def lines(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogLine]: ...
+    @_builtins.property
+    def cursor(self) -> Global___FeedCursor: ...
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        requests: _abc.Iterable[Global___TracedRequest] | None = ...,
+        lines: _abc.Iterable[Global___LogLine] | None = ...,
+        cursor: Global___FeedCursor | None = ...,
+        missed: _builtins.int = ...,
+        was_interrupted: _builtins.bool = ...,
+        error: _builtins.str = ...,
+        ends_round: _builtins.bool = ...,
+        complete_since_unix_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete_since_unix_ms", b"complete_since_unix_ms", "cursor", b"cursor", "ends_round", b"ends_round", "error", b"error", "lines", b"lines", "missed", b"missed", "node", b"node", "requests", b"requests", "was_interrupted", b"was_interrupted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FeedPage: _TypeAlias = FeedPage  # noqa: Y015
+
+@_typing.final
+class TracedRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class StepsUsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    UNIX_MS_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    INTERFACE_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    METHOD_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    STATUS_FIELD_NUMBER: _builtins.int
+    RECEIVED_BYTES_FIELD_NUMBER: _builtins.int
+    SENT_BYTES_FIELD_NUMBER: _builtins.int
+    DURATION_US_FIELD_NUMBER: _builtins.int
+    STEPS_US_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    unix_ms: _builtins.int
+    """When the request ended."""
+    request_id: _builtins.str
+    interface: _builtins.str
+    """Either "s3" or "rest"."""
+    user: _builtins.str
+    """If authentication failed, the owner of the access key that the request named."""
+    address: _builtins.str
+    method: _builtins.str
+    operation: _builtins.str
+    bucket: _builtins.str
+    key: _builtins.str
+    """It is "[redacted]" in a bucket under a compliance framework."""
+    status: _builtins.int
+    received_bytes: _builtins.int
+    sent_bytes: _builtins.int
+    duration_us: _builtins.int
+    error: _builtins.str
+    """The error code."""
+    reason: _builtins.str
+    """Why an S3 request was refused or failed."""
+    @_builtins.property
+    def steps_us(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The time of each step. "client" is the wait for the client. Steps can overlap."""
+
+    def __init__(
+        self,
+        *,
+        unix_ms: _builtins.int = ...,
+        request_id: _builtins.str = ...,
+        interface: _builtins.str = ...,
+        user: _builtins.str = ...,
+        address: _builtins.str = ...,
+        method: _builtins.str = ...,
+        operation: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        status: _builtins.int = ...,
+        received_bytes: _builtins.int = ...,
+        sent_bytes: _builtins.int = ...,
+        duration_us: _builtins.int = ...,
+        steps_us: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        error: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "bucket", b"bucket", "duration_us", b"duration_us", "error", b"error", "interface", b"interface", "key", b"key", "method", b"method", "operation", b"operation", "reason", b"reason", "received_bytes", b"received_bytes", "request_id", b"request_id", "sent_bytes", b"sent_bytes", "status", b"status", "steps_us", b"steps_us", "unix_ms", b"unix_ms", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TracedRequest: _TypeAlias = TracedRequest  # noqa: Y015
+
+@_typing.final
+class LogLine(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class FieldsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    UNIX_MS_FIELD_NUMBER: _builtins.int
+    LEVEL_FIELD_NUMBER: _builtins.int
+    LOGGER_FIELD_NUMBER: _builtins.int
+    PROCESS_FIELD_NUMBER: _builtins.int
+    EVENT_FIELD_NUMBER: _builtins.int
+    HINT_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    unix_ms: _builtins.int
+    level: _builtins.str
+    logger: _builtins.str
+    process: _builtins.str
+    """The child process that wrote the line. Empty for the daemon."""
+    event: _builtins.str
+    hint: _builtins.str
+    """What to do."""
+    @_builtins.property
+    def fields(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """The other fields. A value that is not text is in JSON."""
+
+    def __init__(
+        self,
+        *,
+        unix_ms: _builtins.int = ...,
+        level: _builtins.str = ...,
+        logger: _builtins.str = ...,
+        process: _builtins.str = ...,
+        event: _builtins.str = ...,
+        hint: _builtins.str = ...,
+        fields: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["event", b"event", "fields", b"fields", "hint", b"hint", "level", b"level", "logger", b"logger", "process", b"process", "unix_ms", b"unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LogLine: _TypeAlias = LogLine  # noqa: Y015
+
+@_typing.final
 class ShowLinksRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

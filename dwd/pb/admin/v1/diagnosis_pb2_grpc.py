@@ -80,6 +80,16 @@ class DiagnosisStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
                 _registered_method=True)
+        self.FollowFeed = channel.unary_stream(
+                '/dwd.admin.v1.Diagnosis/FollowFeed',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.FromString,
+                _registered_method=True)
+        self.ReadFeed = channel.unary_unary(
+                '/dwd.admin.v1.Diagnosis/ReadFeed',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ReadFeedRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/dwd.admin.v1.Diagnosis/Ping',
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.PingRequest.SerializeToString,
@@ -154,6 +164,20 @@ class DiagnosisServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FollowFeed(self, request, context):
+        """Streams the requests or the log lines of all nodes for 30 seconds. Errors: InvalidArgument, NotFound (node).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadFeed(self, request, context):
+        """Returns the next page of the responding node. Nodes call this method on each other.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Ping(self, request, context):
         """Responds immediately and discards the payload. Nodes call this method on each other.
         """
@@ -208,6 +232,16 @@ def add_DiagnosisServicer_to_server(servicer, server):
                     servicer.GetRefusals,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.SerializeToString,
+            ),
+            'FollowFeed': grpc.unary_stream_rpc_method_handler(
+                    servicer.FollowFeed,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.SerializeToString,
+            ),
+            'ReadFeed': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReadFeed,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ReadFeedRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -459,6 +493,60 @@ class Diagnosis:
             '/dwd.admin.v1.Diagnosis/GetRefusals',
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FollowFeed(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/FollowFeed',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadFeed(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/ReadFeed',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ReadFeedRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.FeedPage.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,10 @@ class DiagnosisStub:
     """Lists the S3 requests that the nodes refused in the last day, by access key and cause."""
     GetRefusals: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]
     """Returns the refusals of the responding node. Nodes call this method on each other."""
+    FollowFeed: _grpc.UnaryStreamMultiCallable[_diagnosis_pb2.FeedRequest, _diagnosis_pb2.FeedPage]
+    """Streams the requests or the log lines of all nodes for 30 seconds. Errors: InvalidArgument, NotFound (node)."""
+    ReadFeed: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.ReadFeedRequest, _diagnosis_pb2.FeedPage]
+    """Returns the next page of the responding node. Nodes call this method on each other."""
     Ping: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]
     """Responds immediately and discards the payload. Nodes call this method on each other."""
 
@@ -77,6 +81,10 @@ class DiagnosisAsyncStub(DiagnosisStub):
     """Lists the S3 requests that the nodes refused in the last day, by access key and cause."""
     GetRefusals: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]  # type: ignore[assignment]
     """Returns the refusals of the responding node. Nodes call this method on each other."""
+    FollowFeed: _aio.UnaryStreamMultiCallable[_diagnosis_pb2.FeedRequest, _diagnosis_pb2.FeedPage]  # type: ignore[assignment]
+    """Streams the requests or the log lines of all nodes for 30 seconds. Errors: InvalidArgument, NotFound (node)."""
+    ReadFeed: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.ReadFeedRequest, _diagnosis_pb2.FeedPage]  # type: ignore[assignment]
+    """Returns the next page of the responding node. Nodes call this method on each other."""
     Ping: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]  # type: ignore[assignment]
     """Responds immediately and discards the payload. Nodes call this method on each other."""
 
@@ -154,6 +162,22 @@ class DiagnosisServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_diagnosis_pb2.ListRefusalsReply, _abc.Awaitable[_diagnosis_pb2.ListRefusalsReply]]:
         """Returns the refusals of the responding node. Nodes call this method on each other."""
+
+    @_abc_1.abstractmethod
+    def FollowFeed(
+        self,
+        request: _diagnosis_pb2.FeedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_diagnosis_pb2.FeedPage], _abc.AsyncIterator[_diagnosis_pb2.FeedPage]]:
+        """Streams the requests or the log lines of all nodes for 30 seconds. Errors: InvalidArgument, NotFound (node)."""
+
+    @_abc_1.abstractmethod
+    def ReadFeed(
+        self,
+        request: _diagnosis_pb2.ReadFeedRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnosis_pb2.FeedPage, _abc.Awaitable[_diagnosis_pb2.FeedPage]]:
+        """Returns the next page of the responding node. Nodes call this method on each other."""
 
     @_abc_1.abstractmethod
     def Ping(

@@ -1,0 +1,126 @@
+"""Reads this node's traced requests or log lines, including those of its child processes.
+
+Invariant: no secret leaves the node, and neither does the name of an object that a compliance framework protects.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from datetime import datetime
+from functools import cache, partial
+from typing import Any
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.card_numbers import mask_card_numbers
+from dwd.base.errors import Unavailable
+from dwd.base.redaction import REDACTED, redact_text
+from dwd.base.settings.frameworks import enabled_frameworks, parse_framework_key
+from dwd.base.work import collect
+from dwd.meta.view import ControlView
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.observability import increments, recent_lines, watched_requests
+from dwd.runtime.observability.watched_requests import RequestFilter
+from dwd.runtime.turns import run_in_steps
+
+LINES_A_TURN = 50
+CHILDREN_SECONDS = 1.0
+HidesKeys = Callable[[str], bool]
+
+
+async def read_local_feed(context: AdminContext, request: pb.ReadFeedRequest) -> pb.FeedPage:
+    """Returns what follows the cursor. Without one, a trace starts now, and a log with its oldest line. Raises Busy."""
+    view, cursor, is_log = context.meta.view, request.cursor, request.filter.HasField("logs")
+    if is_log:
+        buffer = recent_lines.ALL
+    else:
+        buffer = watched_requests.watch(_build_filter(view, request.filter.requests), context.clock.monotonic())
+    with suppress(TimeoutError):  # a hung child must not silence its node
+        async with asyncio.timeout(CHILDREN_SECONDS):
+            await increments.gather_process_metrics()  # the heartbeats also carry filters and lines
+    is_continued = cursor.buffer == buffer.id
+    batch, position = buffer.read(cursor.position if is_continued else 0)
+    page = pb.FeedPage(
+        cursor=pb.FeedCursor(buffer=buffer.id, position=position),
+        missed=batch.dropped if is_continued else 0,
+        was_interrupted=bool(cursor.buffer) and not is_continued,
+    )
+    hides_keys, lines = cache(partial(_hides_keys, view)), batch.lines
+    if not is_log:
+        requests = (_parse_request(view, line, hides_keys) for line in (lines if cursor.buffer else ()))
+        page.requests.extend(await run_in_steps(collect(requests, LINES_A_TURN)))
+        return page
+    if not is_continued:
+        page.complete_since_unix_ms = _read_time_ms(json.loads(lines[0])) if lines else context.clock.unix_ms()
+        kept = set(lines)
+        lines = (*(line for line in recent_lines.WARNINGS.read(0)[0].lines if line not in kept), *lines)
+    selected = await run_in_steps(collect(_select_lines(lines, request.filter.logs, hides_keys), LINES_A_TURN))
+    page.lines.extend(line for line in selected if line is not None)
+    return page
+
+
+def _build_filter(view: ControlView, wanted: pb.RequestFilter) -> RequestFilter:
+    return RequestFilter(
+        bucket=wanted.bucket,
+        user=wanted.user,
+        access_keys=frozenset(row.access_key for row in (view.user_keys(wanted.user) if wanted.user else ())),
+        status_min=wanted.status_min,
+        status_max=wanted.status_max,
+        seconds_min=wanted.duration_us_min / 1e6,
+    )
+
+
+def _hides_keys(view: ControlView, bucket: str) -> bool:
+    """Returns whether a framework covers the bucket. Without a bucket, returns whether one covers any."""
+    if (topology := view.topology_or_none()) is None:
+        return True
+    scopes = filter(None, (parse_framework_key(row.name) for row in topology.settings))
+    return any(enabled_frameworks(topology, name) for name in ((bucket,) if bucket else (s.bucket for s in scopes)))
+
+
+def _parse_request(view: ControlView, line: str, hides_keys: HidesKeys) -> pb.TracedRequest:
+    fields = json.loads(line)
+    access_key = fields.pop("access_key", "")  # it may be a misplaced secret, so only its owner is shown
+    if access_key and not fields["user"]:
+        with suppress(Unavailable):
+            fields["user"] = user.name if (user := view.access_key(_to_unicode(access_key)).user) else ""
+    if fields["key"] and hides_keys(fields["bucket"]):
+        fields["key"] = REDACTED
+    if fields["reason"] and hides_keys(""):  # it can name the source of a copy, in any bucket
+        fields["reason"] = ""
+    for name in ("bucket", "key", "reason", "address"):
+        fields[name] = mask_card_numbers(_to_unicode(fields[name]))
+    return pb.TracedRequest(**fields)
+
+
+def _select_lines(lines: Iterable[str], wanted: pb.LogFilter, hides_keys: HidesKeys) -> Iterator[pb.LogLine | None]:
+    """Yields None for a line that the filter rejects, so that the caller can pause between any lines."""
+    ranks = logging.getLevelNamesMapping()
+    for line in lines:
+        fields = json.loads(line)
+        is_selected = (
+            ranks.get(fields.get("level", "info").upper(), logging.ERROR) >= ranks.get(wanted.level.upper(), 0)
+            and _read_time_ms(fields) >= wanted.since_unix_ms
+            and wanted.request_id.lower() in line.lower()
+        )
+        yield _to_log_line(json.loads(redact_text(line)[0]), hides_keys) if is_selected else None
+
+
+def _to_log_line(fields: dict[str, Any], hides_keys: HidesKeys) -> pb.LogLine:
+    texts = {name: _to_unicode(text if isinstance(text, str) else json.dumps(text)) for name, text in fields.items()}
+    if (key := texts.get("key")) and hides_keys(texts.get("bucket", "")):
+        texts |= {name: texts[name].replace(key, REDACTED) for name in ("key", "error") if name in texts}
+    named = {name: texts.pop(name, "") for name in ("level", "logger", "process", "event", "hint")}
+    others = {name: text for name, text in texts.items() if name not in {"timestamp", "node"}}
+    return pb.LogLine(unix_ms=_read_time_ms(fields), fields=others, **named)
+
+
+def _read_time_ms(fields: dict[str, Any]) -> int:
+    return int(datetime.fromisoformat(fields["timestamp"]).timestamp() * 1_000) if "timestamp" in fields else 0
+
+
+def _to_unicode(text: str) -> str:
+    return text if text.isascii() else text.encode(errors="replace").decode()

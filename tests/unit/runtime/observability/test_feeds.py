@@ -1,0 +1,112 @@
+"""The buffers behind `dwctl trace` and `dwctl logs` are bounded, and tell a slow reader what it missed."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import structlog
+
+from dwd.api.admin.rpc.feeds.local import read_local_feed
+from dwd.api.s3.telemetry import AccessRecord, record_request
+from dwd.base.errors import Busy
+from dwd.base.feed_gaps import describe_gaps
+from dwd.base.redaction import REDACTED
+from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from dwd.runtime.observability import logs, recent_lines, sampling, tracing, watched_requests
+from dwd.runtime.observability.recent_lines import Batch, RecentLines
+from dwd.runtime.observability.watched_requests import FILTERS_MAX, LEASE_SECONDS, RequestFilter
+from tests.support.fakes.manual_clock import ManualClock
+from tests.support.fakes.virtual_time import run_mortally
+
+
+@pytest.fixture(autouse=True)
+def fresh_buffers(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr(recent_lines, "ALL", RecentLines(1_000))
+    monkeypatch.setattr(recent_lines, "WARNINGS", RecentLines(1_000))
+    yield
+    watched_requests.adopt_filters(())
+    structlog.reset_defaults()
+
+
+def read_feed(clock: ManualClock, cursor: pb.FeedCursor | None = None, **wanted: Any) -> pb.FeedPage:
+    """Reads a node that has no copy of the control group, and so must hide every key."""
+    view = Mock(**{"topology_or_none.return_value": None, "access_key.return_value.user": None})
+    context: Any = SimpleNamespace(clock=clock, meta=SimpleNamespace(view=view))
+    return run_mortally(read_local_feed(context, pb.ReadFeedRequest(filter=wanted, cursor=cursor)))
+
+
+def test_reader_counts_the_lines_that_a_child_or_the_daemon_dropped() -> None:
+    child, daemon = RecentLines(100), RecentLines(6)
+    for number in range(10):
+        child.add(str(number))
+    daemon.extend(child.drain(bytes_max=8))
+    assert daemon.read(1) == (Batch(lines=("7", "8", "9"), dropped=6), 10)
+    assert (daemon.read(10), child.drain()) == ((Batch(), 10), Batch())
+
+
+def test_requests_are_recorded_only_while_a_reader_renews_its_lease() -> None:
+    clock = ManualClock()
+    assert sampling.begin_request(clock) is None
+    cursor = read_feed(clock, requests={"status_min": 400}).cursor
+    for status in (200, 403):
+        record = AccessRecord(request_id="1", method="GET", bucket="b", key="k\udcff", status=status, credential="pw")
+        record_request(record, 0.25, clock, log=False)
+    page = read_feed(clock, cursor, requests={"status_min": 400})
+    assert [(row.status, row.duration_us, row.key) for row in page.requests] == [(403, 250_000, REDACTED)]
+    assert "pw" not in str(page)
+
+    clock.advance(LEASE_SECONDS + 1)
+    record_request(record, 0.25, clock, log=False)
+    assert sampling.begin_request(clock) is None
+    assert read_feed(clock, page.cursor, requests={"status_min": 400}).was_interrupted
+
+
+def test_number_of_filters_is_bounded() -> None:
+    for number in range(FILTERS_MAX):
+        watched_requests.watch(RequestFilter(bucket=str(number)), 0.0)
+    watched_requests.watch(RequestFilter(bucket="0"), 0.0)
+    with pytest.raises(Busy):
+        watched_requests.watch(RequestFilter(), 0.0)
+
+
+def test_steps_descend_into_the_daemon_and_count_concurrent_work_once() -> None:
+    clock = ManualClock()
+    with tracing.Recording(clock, "daemon") as daemon, tracing.span("raft.commit"):
+        clock.advance(3)
+    with tracing.Recording(clock, "") as root, tracing.span("objects.put"):
+        writes = [tracing.begin_span("blocks.write") for _ in range(2)]
+        for write in filter(None, writes):
+            clock.advance(1)
+            write.end()
+        with tracing.span("gateway.propose") as call:
+            assert call is not None
+            call.attach_remote_spans(daemon.encode())
+    assert tracing.sum_steps(root) == {"blocks.write": 2_000_000, "raft.commit": 3_000_000}
+
+
+def test_log_in_text_is_read_as_fields_without_secrets_and_keeps_old_warnings() -> None:
+    logs.configure(stream=io.StringIO(), as_json=False)
+    log, clock = structlog.get_logger("dwd.test"), ManualClock()
+    log.warning("needle", hint="act", key="john", error="john: Signature=abc")
+    cursor = read_feed(clock, logs={}).cursor
+    for number in range(50):
+        log.info("hay", number=number)
+    (line,) = read_feed(clock, logs={"level": "warning"}).lines
+    assert (line.event, line.hint) == ("needle", "act")
+    assert dict(line.fields) == {"key": REDACTED, "error": f"{REDACTED}: Signature={REDACTED}"}
+    page = read_feed(clock, cursor, logs={})
+    assert page.missed + len(page.lines) == 50 > page.missed > 0
+
+
+def test_failing_node_is_named_once_and_every_loss_is_told() -> None:
+    errors: dict[str, str] = {}
+    pages = [pb.FeedPage(node="n2", error="refused")] * 2 + [pb.FeedPage(node="n2", missed=3)]
+    assert [gap for page in pages for gap in describe_gaps(page, errors)] == [
+        "n2 did not answer: refused",
+        "missed 3 entries of n2, which came too fast",
+    ]
