@@ -92,7 +92,13 @@ class StateChecker:
             self.to_rescan.add(group)
             self.scan_first.add(group)
         if group not in self._suspicions and group in self._host.groups():
-            _log.warning("replica may have diverged", group=group, suspect=hex_id(replica), reason=reason[:200])
+            _log.warning(
+                "replica may have diverged",
+                group=group,
+                suspect=hex_id(replica),
+                reason=reason[:200],
+                hint="see `dwctl raft status`",
+            )
             self._suspicions.add(group)
 
     def pop_suspicion(self, group: GroupId) -> bool:

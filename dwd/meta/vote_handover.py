@@ -61,6 +61,7 @@ class _StoppingVoter:
                 "votes not handed over: these groups stop until this node returns",
                 groups=sorted(kept),
                 errors=sorted({error.message for group, error in self._errors.items() if group in kept}),
+                hint="start this node again soon",
             )
 
     def _list_waiting_groups(self) -> list[GroupStatus]:

@@ -96,7 +96,7 @@ def _exit_if_a_disk_hangs(code: int) -> None:
         if thread.name.startswith("dwd-device"):
             thread.join(DEVICE_THREAD_SECONDS)
             if thread.is_alive():
-                _log.warning("exiting while a disk does not respond")
+                _log.warning("exiting while a disk does not respond", hint="check the disks before you start the node")
                 sys.stderr.flush()
                 os._exit(code)
 
@@ -132,7 +132,7 @@ async def _serve(
     if signaled.is_set() or not (daemon.must_rejoin or daemon.wants_restart):
         _log.info("stopped")
         return Exit.DONE if daemon.failure is None else Exit.FAILED
-    _log.warning("starting again, " + ("to rejoin the node that was restored" if daemon.must_rejoin else "as ordered"))
+    _log.info("starting again, " + ("to rejoin the node that was restored" if daemon.must_rejoin else "as ordered"))
     return None
 
 

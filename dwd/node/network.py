@@ -246,7 +246,11 @@ def _make_bulk_listener(node_context: NodeContext) -> BulkListener | None:
     if rpc.bulk is BulkMode.OFF:
         return None
     if rpc.bulk is BulkMode.CLEAR:
-        _log.warning("fragments are sent between nodes without TLS", setting="rpc.bulk")
+        _log.warning(
+            "fragments are sent between nodes without TLS",
+            setting="rpc.bulk",
+            hint="change this setting unless the network is trusted",
+        )
     credential = node_context.identity.credential if rpc.bulk is BulkMode.TLS else None
     return BulkListener(
         node_context.settings.listen.grpc.host, rpc.bulk_port, credential, limit=node_context.descriptors.bulk

@@ -75,7 +75,12 @@ class SetAsideReplicas:
             try:
                 report = decode_report(files.read(root / name / INDEX))
             except DwError as error:
-                _log.warning("cannot read the replicas that were set aside", path=str(root / name), error=str(error))
+                _log.warning(
+                    "cannot read the replicas that were set aside",
+                    path=str(root / name),
+                    error=str(error),
+                    hint="check the disk",
+                )
                 continue
             for replica, last_entry in zip(report.replicas, report.last_entries, strict=True):
                 self._replicas[replica.group] = (root / name, replica, last_entry)

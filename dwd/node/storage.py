@@ -49,7 +49,10 @@ class Storage:
         machine = inspect_machine(str(settings.advertise), node_context.paths.identity)
         may_be_copy = settings.cluster.verify_moves and has_moved(node_context.files, node_context.paths, machine)
         if may_be_copy:
-            _log.warning("this node last ran on another machine; it votes once the other voters have confirmed its log")
+            _log.warning(
+                "this node last ran on another machine; it votes once the other voters have confirmed its log",
+                hint="keep the other voters running",
+            )
         async with AsyncExitStack() as stack:
             log = await RaftLog.open(
                 files=node_context.files,

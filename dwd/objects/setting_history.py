@@ -96,7 +96,7 @@ async def record_setting_change(
     try:
         await retry_on_conflict(f"the settings of {bucket}", append, conflict="meta.document_changed")
     except (Busy, DeadlineExceeded, NotFound, OutcomeUnknown, Unavailable) as error:  # the change itself has succeeded
-        _log.warning("the writer of a bucket setting was not recorded", bucket=bucket, kind=kind, code=error.code)
+        _log.info("the writer of a bucket setting was not recorded", bucket=bucket, kind=kind, code=error.code)
 
 
 def read_history(documents: Mapping[str, bytes]) -> list[SettingChange]:

@@ -58,4 +58,6 @@ class LoopLag:
             self._recent.extend([0.0] * skipped + [lag])
             _LAG.record(lag)
             if lag >= BLOCKED_SECONDS:
-                _log.warning("event loop was blocked", lag_seconds=round(lag, 3))
+                _log.warning(
+                    "event loop was blocked", lag_seconds=round(lag, 3), hint="check this node's load with `dwctl top`"
+                )

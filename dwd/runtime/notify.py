@@ -59,7 +59,9 @@ class Notifier:
                 channel.setblocking(False)
                 channel.sendto(message.encode(), self._address)
         except OSError as error:
-            _log.warning("cannot notify the supervisor", error=str(error))
+            _log.warning(
+                "cannot notify the supervisor", error=str(error), hint="check NOTIFY_SOCKET and the service's unit"
+            )
 
 
 def create_notifier(environment: Mapping[str, str], *, greet: Callable[[], None] | None = None) -> Notifier:

@@ -138,7 +138,12 @@ class ThreadLane:
     def _log_close_failure(self, last: asyncio.Future[Any]) -> None:
         error = None if last.cancelled() else last.exception()
         if error is not None:
-            _log.warning("the final task of a work queue failed", lane=self._name, error=repr(error))
+            _log.warning(
+                "the final task of a work queue failed",
+                lane=self._name,
+                error=repr(error),
+                hint="report it if it repeats",
+            )
 
 
 def _run_task(loop: asyncio.AbstractEventLoop, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:

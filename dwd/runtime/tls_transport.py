@@ -118,6 +118,10 @@ def _load_aiofastnet() -> ModuleType | None:
     try:
         import aiofastnet
     except ImportError as error:
-        _log.warning("cannot load aiofastnet: TLS needs more CPU time", error=str(error))
+        _log.warning(
+            "cannot load aiofastnet: TLS needs more CPU time",
+            error=str(error),
+            hint="reinstall dwd with its dependencies",
+        )
         return None
     return aiofastnet

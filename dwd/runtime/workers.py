@@ -233,7 +233,13 @@ class WorkerRunner:
             if _is_transient_error(error) and run.failures_in_row <= QUIET_FAILURES:
                 _log.debug("worker is waiting", worker=run.worker.name, code=error.code, error=error.message)
             else:
-                _log.warning("worker failed", worker=run.worker.name, code=error.code, error=error.message)
+                _log.warning(
+                    "worker failed",
+                    worker=run.worker.name,
+                    code=error.code,
+                    error=error.message,
+                    hint="see `dwctl worker list`",
+                )
             return None
         except Exception as error:  # noqa: BLE001 - a bug in one worker must neither end it nor be silent
             run.failed(error, self._clock.unix_ms())

@@ -155,7 +155,9 @@ class Faults:
     @asynccontextmanager
     async def ways(self, own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
         """Yields a directory whose node addresses go through a fault proxy, and watches the rules file meanwhile."""
-        _log.warning("faults are injected here: this is a test", rules=str(self._path))
+        _log.warning(
+            "faults are injected here: this is a test", rules=str(self._path), hint="never use this node for real data"
+        )
         relay = self._relay = self.relay(own, directory)
         async with self.following():
             try:

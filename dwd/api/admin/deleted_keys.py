@@ -76,7 +76,9 @@ class DeletedKeys:
                 secret = "" if key.standing is Standing.ENABLED else _DISABLED + secret
             await self._add_entry(key_id, secret, revoke=revoke)
         except (Busy, Conflict, Corrupt, NoSpace, VersionRefused) as error:
-            _log.warning("cannot remember a deleted key; remove it from cluster files", key=key_id, error=error.message)
+            _log.warning(
+                "cannot remember a deleted key", key=key_id, error=error.message, hint="remove it from cluster files"
+            )
 
     async def _add_entry(self, key_id: str, secret: str, *, revoke: bool) -> None:
         page = _choose_page(key_id)
@@ -154,7 +156,7 @@ def _append(entries: Iterable[str], key_id: str, digests: list[str], *, revoke: 
             page[page.index(longest)] = " ".join([name, count, *older[1:]])
         else:
             del page[0]
-        _log.warning("forgot an old revoked secret to make room; remove revoked secrets from cluster files")
+        _log.warning("forgot an old revoked secret to make room", hint="remove revoked secrets from cluster files")
     return tuple(page)
 
 

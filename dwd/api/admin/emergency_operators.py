@@ -159,13 +159,22 @@ class EmergencyOperators:
         try:
             await asyncio.to_thread(self._files.write_durably, self._path, content)
         except DwError as error:
-            _log.warning("cannot save the emergency operators", path=str(self._path), error=error.message)
+            _log.warning(
+                "cannot save the emergency operators", path=str(self._path), error=error.message, hint="check the disk"
+            )
 
 
 def _record(context: AdminContext, entry: EmergencyOperator, outcome: Outcome, detail: str) -> None:
     """Logs the event, and spools it until the audit group has a leader."""
     role = role_name(entry.role)
-    _log.warning("emergency operator", operator=entry.name, role=role, by=entry.added_by, detail=detail)
+    _log.warning(
+        "emergency operator",
+        operator=entry.name,
+        role=role,
+        by=entry.added_by,
+        detail=detail,
+        hint="if unexpected, see `dwctl operator list`",
+    )
     context.note_event(
         AuditEvent(
             at_ms=context.clock.unix_ms(),

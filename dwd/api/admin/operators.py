@@ -92,7 +92,7 @@ async def add_operator(
     await context.meta.control(_build_add_command(signed, role, added_by, replace=expired), deadline=context.deadline())
     if old is not None and old.key != signed.peer.key:
         await scopes.remove_scope(context, name, old.key)
-    _log.warning("operator added", operator=name, role=role_name(role), by=added_by)
+    _log.info("operator added", operator=name, role=role_name(role), by=added_by)
     return await _build_result(context, signed)
 
 
@@ -116,7 +116,7 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
     """Revokes the operator's certificates and links. Raises NotFound, or SafetyRefused for the last admin."""
     await context.meta.control(RevokeOperator(name=name), deadline=context.deadline())
     await end_links_of(context.meta, context.clock, f"operator/{name}")
-    _log.warning("operator revoked", operator=name, by=by)
+    _log.info("operator revoked", operator=name, by=by)
     return await find_operator(context, name)
 
 
@@ -162,13 +162,22 @@ async def issue_operator(
                 raise
             return await _admit_without_quorum(context, emergency, signed, role, old, added_by)
         _log.warning(
-            "operator certificate issued for one day: control group is unavailable", operator=name, by=added_by
+            "operator certificate issued for one day: control group is unavailable",
+            operator=name,
+            by=added_by,
+            hint="if unexpected, see `dwctl operator list`",
         )
         signed = _sign_certificate(context, name, request, min(EMERGENCY, context.operator_life))
         return Issued(row=old, certificate=signed.certificate, authority=signed.authority, topology=signed.topology)
     if old is not None and (old.key != signed.peer.key or role is Role.ADMIN):
         await scopes.remove_scope(context, name, old.key)
-    _log.warning("operator certificate issued on a node", operator=name, role=role_name(role), by=added_by)
+    _log.warning(
+        "operator certificate issued on a node",
+        operator=name,
+        role=role_name(role),
+        by=added_by,
+        hint="if unexpected, see `dwctl operator list`",
+    )
     return await _build_result(context, signed)
 
 

@@ -174,7 +174,7 @@ class SingleSignOn:
         if not is_current() or (token := context.meta.view.api_token(issued.id)) is None:
             _ = await revoke_token(context, issued.id, by=person)
             raise PermissionDenied("sign_on.changed", "single sign-on was reconfigured", hint="sign in again")
-        _log.warning("operator signed in", id=issued.id, role=role.name.lower(), person=person)
+        _log.info("operator signed in", id=issued.id, role=role.name.lower(), person=person)
         return token, issued.word
 
     async def withdraw_token(self, token: str, person: str) -> None:

@@ -83,7 +83,7 @@ async def create_token(
         created_by=created_by,
     )
     await context.meta.control(command, deadline=context.deadline())
-    _log.warning("token created", id=issued.id, role=role, user=user, by=created_by)
+    _log.info("token created", id=issued.id, role=role, user=user, by=created_by)
     return await find_token(context, issued.id), issued.word
 
 
@@ -115,7 +115,7 @@ async def revoke_token(context: AdminContext, token: str, *, by: str) -> ApiToke
     Its links end too, unless a person's own sign-in has only replaced it.
     """
     await context.meta.control(RevokeApiToken(token=token), deadline=context.deadline())
-    _log.warning("token revoked", id=token, by=by)
+    _log.info("token revoked", id=token, by=by)
     row = await find_token(context, token)
     if not (by == row.created_by and by.startswith(SINGLE_SIGN_ON)):
         await end_links_of(context.meta, context.clock, f"token/{token}")
@@ -127,7 +127,7 @@ async def revoke_sign_ins(context: AdminContext, rows: Sequence[ApiTokenRow], *,
     for row in rows:
         if get_token_state(row, context.clock.unix_ms()) == "active":
             await context.meta.control(RevokeApiToken(token=row.token), deadline=context.deadline())
-            _log.warning("token revoked", id=row.token, by=by)
+            _log.info("token revoked", id=row.token, by=by)
     if rows:
         await end_links_of(context.meta, context.clock, *(f"token/{row.token}" for row in rows))
 

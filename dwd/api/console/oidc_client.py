@@ -156,7 +156,12 @@ class OidcClient:
         try:
             _, user_info = await oidc.call_provider(through.provider, url, authorization=f"Bearer {access_token}")
         except Unavailable as error:
-            _log.warning("cannot read userinfo", provider=through.name, error=error.fields["why"])
+            _log.warning(
+                "cannot read userinfo",
+                provider=through.name,
+                error=error.fields["why"],
+                hint="check the provider in `dwctl oidc list`",
+            )
             return claims
         if user_info.get("sub") != claims["sub"]:
             raise _make_refusal("the provider's userinfo describes another person")

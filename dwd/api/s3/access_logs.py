@@ -159,7 +159,13 @@ class AccessLogs:
                     await self._write_log_object(bucket, lines)
                 except DwError as error:
                     _LOST.add(len(lines))
-                    _log.warning("cannot write access log", bucket=bucket, lines=len(lines), error=error.message)
+                    _log.warning(
+                        "cannot write access log",
+                        bucket=bucket,
+                        lines=len(lines),
+                        error=error.message,
+                        hint="check that the target bucket exists and accepts writes",
+                    )
 
     async def _write_log_object(self, bucket: str, lines: list[bytes]) -> None:
         target = decode_target(self._objects.known_document(bucket, KIND))

@@ -200,7 +200,13 @@ class Device:
             self.poisoned = True
             self._fail(error)
             return error
-        _log.warning("cannot read fragment", device=hex_id(self.id), block=key.block.hex(), error=error.message)
+        _log.warning(
+            "cannot read fragment",
+            device=hex_id(self.id),
+            block=key.block.hex(),
+            error=error.message,
+            hint="check the device",
+        )
         return Corrupt(
             "blocks.fragment_unreadable", f"fragment {key.index} of block {key.block.hex()}: {error.message}"
         )
@@ -394,7 +400,12 @@ class Device:
         if isinstance(error, IndexDamaged):
             self._index_damaged = True
             if self.serves:
-                _log.warning("fragment index is damaged and will be rebuilt", device=hex_id(self.id), error=str(error))
+                _log.warning(
+                    "fragment index is damaged and will be rebuilt",
+                    device=hex_id(self.id),
+                    error=str(error),
+                    hint="check the device",
+                )
                 self.state, self.reason = DeviceState.REBUILDING, error.message
                 self._on_failed(self.id, error)
             return

@@ -44,7 +44,12 @@ class IndexPlace:
         try:
             return FragmentIndex(self._resolve_path(), self.journal, vfs=self.options.vfs), False
         except IndexDamaged as error:
-            _log.warning("fragment index is damaged and will be rebuilt", device=hex_id(self.device), error=str(error))
+            _log.warning(
+                "fragment index is damaged and will be rebuilt",
+                device=hex_id(self.device),
+                error=str(error),
+                hint="check the device",
+            )
             return self.recreate(), True
 
     def recreate(self) -> FragmentIndex:
@@ -73,7 +78,12 @@ class IndexPlace:
             with contextlib.suppress(FileNotFoundError):
                 _ = shutil.copyfile(self.directory / f"{INDEX}-wal", f"{copy}-wal")
         except OSError as error:
-            _log.warning("cannot copy the fragment index; rebuilding it", device=hex_id(self.device), error=str(error))
+            _log.warning(
+                "cannot copy the fragment index; rebuilding it",
+                device=hex_id(self.device),
+                error=str(error),
+                hint="check the disk",
+            )
             _remove_database(str(copy))
 
     def _resolve_path(self) -> str:

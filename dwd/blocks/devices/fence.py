@@ -40,7 +40,11 @@ class Fence:
         try:
             self.epoch = max(self.epoch, LayoutEpoch(int(json.loads(self._files.read(self._path))["epoch"])))
         except (ValueError, KeyError, TypeError):
-            _log.warning("device fence is corrupt; the control group will set it again", path=str(self._path))
+            _log.warning(
+                "device fence is corrupt; the control group will set it again",
+                path=str(self._path),
+                hint="check the device",
+            )
 
     def raise_to(self, epoch: LayoutEpoch) -> None:
         """Advances the fence immediately, and returns once that is durable. Raises StorageFailed."""

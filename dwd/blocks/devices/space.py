@@ -39,7 +39,7 @@ class Space:
             self._full_at = None
         elif self._full_at is None:
             self._full_at = now
-            _log.warning("device is full", device=hex_id(self._device), available_bytes=available)
+            _log.warning("device is full", device=hex_id(self._device), available_bytes=available, hint="add a device")
 
     def record_write(self, size: int) -> bool:
         """Counts a write. Returns whether those since the last measurement may have reached the reserve."""

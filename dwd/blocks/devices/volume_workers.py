@@ -122,7 +122,12 @@ class CompactionWorker:
             await self._run_compaction_step(volumes, state)
         except NoSpace as error:  # nothing is lost, and it is tried again
             state.is_urgent = True
-            _log.warning("not enough free space to compact a volume", device=hex_id(state.device.id), error=str(error))
+            _log.warning(
+                "not enough free space to compact a volume",
+                device=hex_id(state.device.id),
+                error=str(error),
+                hint="add a device",
+            )
             return False
         return True
 

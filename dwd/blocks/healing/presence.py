@@ -173,7 +173,13 @@ class Presence:
                 degraded.append((owned, mark_fragments_missing(owned.stored, missing)))
         if degraded:
             first, names = degraded[0][1].block.hex(), sorted(map(hex_id, lacking))
-            _log.warning("fragments are missing from their devices", block=first, blocks=len(degraded), devices=names)
+            _log.warning(
+                "fragments are missing from their devices",
+                block=first,
+                blocks=len(degraded),
+                devices=names,
+                hint="see `dwctl heal status`",
+            )
         return await self._commit_missing(group, degraded)
 
     def _record_answers(self, group: GroupId, answers: Mapping[DeviceId, object], devices: dict[DeviceId, int]) -> None:

@@ -240,7 +240,13 @@ class RepairWorker:
     def _record_failure(self, item: Item, error: DwError, began: float) -> None:
         deferred = self._queue.defer(item, error.code, error.message)
         self.healed.failures += 1
-        _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
+        _log.warning(
+            "block repair failed",
+            block=item.block.hex(),
+            cause=item.cause.value,
+            error=str(error),
+            hint="see `dwctl heal status`",
+        )
         self._log_repair(
             item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", deferred.tries + 1
         )

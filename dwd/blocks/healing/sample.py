@@ -179,7 +179,12 @@ class SampleWorker:
         if sample.bad:  # the report has no effect if a concurrent delete or move changed the row
             for index in sample.bad:
                 self._reports.add(row, Owner(bucket=owned.bucket, key=owned.key), index, "sample")
-            _log.warning("sampled block failed verification", block=row.block.hex(), fragments=sample.bad)
+            _log.warning(
+                "sampled block failed verification",
+                block=row.block.hex(),
+                fragments=sample.bad,
+                hint="run `dwctl scrub start`",
+            )
         _SAMPLED.add(1, outcome="bad" if sample.bad else "sound")
         return not sample.bad
 

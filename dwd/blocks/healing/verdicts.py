@@ -42,7 +42,9 @@ def judge_row(
     """Assesses one row. Returns None if this node lacks the block's layout."""
     layout, fragments = topology.layout_of(row.layout_epoch), parse_scheme(row.profile).fragments
     if layout is None:
-        _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
+        _log.warning(
+            "block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch, hint="see `dwctl layout show`"
+        )
         return None
     places, intended = locate_fragments(topology, row), layout.assigned_devices(row.block, fragments)
     target = topology.layout().assigned_devices(row.block, fragments)

@@ -294,7 +294,12 @@ class Walker:
                 shard.retry_at = 0.0  # the worker backs off as a whole
             raise errors[0]
         if errors:
-            _log.warning("cannot scan the blocks of a shard", code=errors[0].code, error=errors[0].message)
+            _log.warning(
+                "cannot scan the blocks of a shard",
+                code=errors[0].code,
+                error=errors[0].message,
+                hint="see `dwctl raft status`",
+            )
         return busy
 
     def _list_unblocked_shards(self) -> list[ShardScans]:

@@ -70,7 +70,12 @@ class ClusterPins:
         for node in nodes.keys() - targets:
             if not contacts[node].is_skipped:
                 contacts[node].is_skipped = True
-                _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error="down")
+                _log.warning(
+                    "collecting garbage despite a silent node's downloads",
+                    node=hex_id(node),
+                    error="down",
+                    hint="see `dwctl node list`",
+                )
         answers = await map_concurrent(targets, lambda node: self._try_query_node(node, contacts[node], query))
         if None in answers:
             raise Unavailable("blocks.pins_unknown", "a node did not report which blocks its downloads need")
@@ -94,5 +99,10 @@ class ClusterPins:
             contact.first_failed = now
         contact.last_failed = now
         if contact.is_silent_too_long:
-            _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error=error.message)
+            _log.warning(
+                "collecting garbage despite a silent node's downloads",
+                node=hex_id(node),
+                error=error.message,
+                hint="see `dwctl node list`",
+            )
         return contact.is_silent_too_long

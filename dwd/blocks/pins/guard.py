@@ -60,7 +60,12 @@ class PinGuard:
         on_full_devices = {row.stored.block for row in rows if full and not full.isdisjoint(devices_of(row.stored))}
         for reason, released in (("time limit", overdue), ("device nearly full", on_full_devices)):
             if released:
-                _log.warning("deleting blocks that a download still reads", reason=reason, blocks=len(released))
+                _log.warning(
+                    "deleting blocks that a download still reads",
+                    reason=reason,
+                    blocks=len(released),
+                    hint="repeat a failed download",
+                )
         return pinned - overdue - on_full_devices
 
     async def may_remove_block_lists(self, shard: GroupId) -> bool:
@@ -73,7 +78,12 @@ class PinGuard:
             must_wait = (await self._ask(PinQuery(draining_shards=(shard,)))).is_loading
         except DwError:
             if has_full_device := bool(await self._find_full_devices()):
-                _log.warning("removing block lists despite a silent node", reason="device nearly full", shard=shard)
+                _log.warning(
+                    "removing block lists despite a silent node",
+                    reason="device nearly full",
+                    shard=shard,
+                    hint="see `dwctl node list`",
+                )
             return has_full_device
         now, limit = self._clock.monotonic(), DRAIN_WAIT_SECONDS_MAX
         self._drain_waits = {group: wait for group, wait in self._drain_waits.items() if now - wait[1] < limit}
@@ -82,7 +92,7 @@ class PinGuard:
             return True
         self._drain_waits[shard] = first, now
         if last < first + limit <= now:
-            _log.warning("no longer waiting for downloads to load their block lists", shard=shard)
+            _log.info("no longer waiting for downloads to load their block lists", shard=shard)
         return first + limit <= now
 
     async def _find_full_devices(self) -> set[DeviceId]:

@@ -80,7 +80,12 @@ class Pin:
         """Stops pinning these blocks."""
         if self._disposed is None:
             self._disposed = set()
-            _log.warning("deleting blocks that a download still reads", reason="disposal", bucket=self.bucket)
+            _log.warning(
+                "deleting blocks that a download still reads",
+                reason="disposal",
+                bucket=self.bucket,
+                hint="repeat a failed download",
+            )
         self._disposed |= blocks
 
 

@@ -229,4 +229,4 @@ class _Requests:
 
 
 def _log_failure(task: str, error: BaseException) -> None:
-    _log.warning("fragment stream failed", task=task, error=str(error))
+    _log.warning("fragment stream failed", task=task, error=str(error), hint="report it if it repeats")

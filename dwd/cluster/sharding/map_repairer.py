@@ -228,7 +228,7 @@ class MapRepairer:
 
     def _warn(self, warning: str) -> None:
         self._warnings[warning] = None
-        _log.warning("recovered shard map was out of date", detail=warning)
+        _log.warning("recovered shard map was out of date", detail=warning, hint="run `dwctl cluster verify`")
 
     def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -147,7 +147,9 @@ class Resharder:
         if errors and not self._is_switching_to_children():
             raise errors[0]
         if errors:
-            _log.warning("split or merge is blocked", code=errors[0].code, error=errors[0].message)
+            _log.warning(
+                "split or merge is blocked", code=errors[0].code, error=errors[0].message, hint="see `dwctl shard list`"
+            )
             return Progress.THROTTLED
         return Progress.BUSY if copying else Progress.IDLE
 
@@ -293,7 +295,12 @@ class Resharder:
                 if status.replica == former:
                     term = Term(max(status.term, status.last_term) + 1)
                     await self._host.force_sole_voter(child, last=status.last, voter=voter, term=term)
-                    _log.warning("group restarted with this node as its only voter", group=child, kept=status.last)
+                    _log.warning(
+                        "group restarted with this node as its only voter",
+                        group=child,
+                        kept=status.last,
+                        hint="see `dwctl raft status`",
+                    )
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
         """Adds the children to the shard map once they serve. Every voter tries, so a slow one causes no delay."""

@@ -137,7 +137,11 @@ class ApprovalGuard:
             await self._store.put_if_newer(LOCAL, operation)
         except DwError as error:
             _log.warning(
-                "cannot record a destructive operation", who=operation.who, what=operation.what, error=str(error)
+                "cannot record a destructive operation",
+                who=operation.who,
+                what=operation.what,
+                error=str(error),
+                hint="review it in `dwctl audit query`",
             )
             return False
         return True

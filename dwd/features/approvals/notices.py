@@ -47,7 +47,12 @@ class DirectNotice:
                 await asyncio.sleep(pause)
                 outcome = await deliver(channel, secrets, notification, clock=self._context.clock)
                 if not isinstance(outcome, Delivered):
-                    _log.warning("cannot notify a channel", channel=channel.name, reason=outcome.reason)
+                    _log.warning(
+                        "cannot notify a channel",
+                        channel=channel.name,
+                        reason=outcome.reason,
+                        hint="run `dwctl alert test`",
+                    )
                 if not isinstance(outcome, Retry):
                     break
         except Exception:  # noqa: BLE001 - on this task it would end the node

@@ -110,5 +110,7 @@ class Scheduler:
                 due, trouble = min(due, now + RETRY_MS) if error.retryable else due, error.message
             else:
                 return replace(schedule, due_unix_ms=due, last_job=job, trouble="")
-        _log.warning("scheduled job did not start", schedule=record.name, reason=trouble)
+        _log.warning(
+            "scheduled job did not start", schedule=record.name, reason=trouble, hint="see `dwctl backup status`"
+        )
         return replace(schedule, due_unix_ms=due, trouble=trouble)

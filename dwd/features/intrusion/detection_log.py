@@ -61,7 +61,14 @@ class DetectionLog:
         )
         self._audit.note(event)
         if finding.answer is not Action.NOTE:
-            _log.warning("attack detected", detector=event.code, subject=event.target, seen=event.detail, answer=done)
+            _log.warning(
+                "attack detected",
+                detector=event.code,
+                subject=event.target,
+                seen=event.detail,
+                answer=done,
+                hint="see `dwctl security events`",
+            )
 
     async def list_recent(self, *, since_ms: int, detector: Detector | None, limit: int) -> tuple[list[Record], bool]:
         """Returns the latest detections, oldest first, and whether there may be earlier ones."""

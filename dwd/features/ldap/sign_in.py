@@ -50,7 +50,7 @@ class LdapSignIn:
         try:
             account, groups = await self.client.run(config, partial(self._verify, name, password, grouped(address)))
         except Unavailable as error:  # strangers must not learn the directory's addresses
-            _log.warning("a sign-in cannot use the directory", error=error.message)
+            _log.warning("a sign-in cannot use the directory", error=error.message, hint="see `dwctl ldap show`")
             raise Unavailable("ldap.unavailable", "the directory is unavailable", hint=_HINT) from None
         mapper = RightsMapper(self._context.meta.view, config)
         if refusal := mapper.find_refusal(account):
@@ -119,7 +119,9 @@ async def confirm_memberships(
             config.select_groups(denying), lambda reader: reader.list_incomplete_groups(reader.read_parents())
         )
     except Unavailable as error:
-        _log.warning("a sign-in cannot read the groups that have a Deny", error=error.message)
+        _log.warning(
+            "a sign-in cannot read the groups that have a Deny", error=error.message, hint="see `dwctl ldap show`"
+        )
         confirmed.unknown = frozenset(denying)
     if isinstance(groups, Memberships):
         confirmed.unknown |= groups.unknown

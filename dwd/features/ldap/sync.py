@@ -104,7 +104,7 @@ class SyncWorker:
             if self._store.find() == config:
                 await self._store.bind_groups(sync.survey)
         if failure:
-            _log.warning("cannot check all people against the directory", error=failure)
+            _log.warning("cannot check all people against the directory", error=failure, hint="see `dwctl ldap show`")
         await self._store.record_failure(failure)
         pause = config.settings.sync_seconds if config else SYNC_SECONDS_DEFAULT
         self._config, self._due = config, context.clock.monotonic() + (pause if is_complete else 0)

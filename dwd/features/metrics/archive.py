@@ -286,7 +286,12 @@ class Archive:
             )
 
     def _delete_corrupt_file(self, error: Exception) -> None:
-        _log.warning("the metrics history is corrupt; starting a new one", path=str(self._path), error=str(error))
+        _log.warning(
+            "the metrics history is corrupt; starting a new one",
+            path=str(self._path),
+            error=str(error),
+            hint="check the disk",
+        )
         self.close()
         self.saved_until = self.used_bytes = 0
         for suffix in ("-wal", ""):
@@ -319,7 +324,7 @@ def _read_chunks(db: apsw.Connection, rows: Iterable[int]) -> Iterator[Chunk]:
         try:
             yield unpack_chunk(db.execute("SELECT chunk FROM chunks WHERE rowid = ?", (row,)).get or b"")
         except Corrupt as error:
-            _log.warning("dropped a chunk of the metrics history", error=error.message)
+            _log.warning("dropped a chunk of the metrics history", error=error.message, hint="check the disk")
             db.execute("DELETE FROM chunks WHERE rowid = ?", (row,))
 
 

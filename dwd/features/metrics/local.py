@@ -235,7 +235,7 @@ class LocalHistory:
     def _on_write_done(self, written: asyncio.Future[None]) -> None:
         error = written.exception()
         if error is not None and not self._failure:
-            _log.warning("the metrics history is kept in memory only", error=str(error))
+            _log.warning("the metrics history is kept in memory only", error=str(error), hint="check the disk")
         elif error is None and self._failure:
             _log.info("the metrics history is being written to disk again")
         self._failure, self._writing_since = "" if error is None else str(error), None

@@ -101,7 +101,11 @@ class StepExecutor:
         if any((method := self._admin.verbs.methods.get(entry.verb)) and not method.reads for entry in unsettled):
             self._shards_fenced = await fence_shards(self._job, self._context.meta.shards(), seconds=FENCE_SECONDS)
             if not self._shards_fenced:
-                _log.warning("a shard may still accept a call from an earlier job runner", job=job_name(self._job.id))
+                _log.warning(
+                    "a shard may still accept a call from an earlier job runner",
+                    job=job_name(self._job.id),
+                    hint="see `dwctl job show`",
+                )
 
     async def perform(self, task: Task) -> None:
         """Executes a step until its end is recorded. Raises Conflict job.fenced."""
@@ -247,7 +251,7 @@ class StepExecutor:
         actor = await self._authorize_starter(JOB_KIND)
         message = {"runbook": self._job.arguments["runbook"], "job": job_name(self._job.id), "step": task.path}
         message |= {"by": actor.name, "text": task.text}
-        _log.warning("runbook notification", **message)
+        _log.warning("runbook notification", **message, hint="see `dwctl runbook status`")
         if webhook := webhook_of(task, self._webhooks):
             try:
                 await HttpPoster().post(webhook, json.dumps(message).encode())

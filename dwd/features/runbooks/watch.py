@@ -79,7 +79,12 @@ class RunbookWatch:
         name = min(due, key=lambda name: current[name].unix_ms if name in current else 0)
         findings = await self._inspect(sources[name], earlier[name].findings.found if name in earlier else ())
         if findings.problems and not self._broken.get(name):
-            _log.warning("stored runbook would no longer work", runbook=name, problem=findings.problems[0])
+            _log.warning(
+                "stored runbook would no longer work",
+                runbook=name,
+                problem=findings.problems[0],
+                hint="run `dwctl runbook lint`",
+            )
         check = Check(digest=_digest(sources[name]), unix_ms=context.clock.unix_ms(), findings=findings)
         await self._records.put(name, check)
         await meta.refresh_view(deadline=context.deadline())

@@ -126,7 +126,7 @@ class Spool:
                 self._directory.write(_format_name(batch), content)
             except (DwError, OSError) as error:
                 if not self._failing:
-                    _log.warning("SLO counts are kept in memory only", error=str(error))
+                    _log.warning("SLO counts are kept in memory only", error=str(error), hint="check the disk")
                 self._failing = True
             else:
                 self._failing = False
@@ -143,7 +143,7 @@ class Spool:
                     _DROPPED.add(reason="damaged")
                     self._directory.remove(name[0])
         except (DwError, OSError) as error:
-            _log.warning("cannot read the SLO counts of the previous run", error=str(error))
+            _log.warning("cannot read the SLO counts of the previous run", error=str(error), hint="check the disk")
         return batches
 
 

@@ -60,7 +60,7 @@ class UptimeSampler:
             if await asyncio.to_thread(self._files.exists, self._path):
                 self._stored = from_json(Uptime, await asyncio.to_thread(self._files.read, self._path))
         except DwError as error:
-            _log.warning("cannot read when this node last served", error=str(error))
+            _log.warning("cannot read when this node last served", error=str(error), hint="check the disk")
 
     def sample(self) -> None:
         is_ready = self._is_ready()
@@ -101,7 +101,7 @@ class UptimeSampler:
                 self._files.write_durably(self._path, content)
             except (DwError, OSError) as error:
                 if not self._is_failing:
-                    _log.warning("cannot record that this node serves", error=str(error))
+                    _log.warning("cannot record that this node serves", error=str(error), hint="check the disk")
                 self._is_failing = True
             else:
                 self._is_failing = False

@@ -108,7 +108,12 @@ class Evictor:
                 await self._survey.read_shard(place.group, linearizable=True)
                 self._outages.pop(place.group, None)
             except DwError as error:
-                _log.warning("the trash of a shard cannot give way", shard=place.group, error=str(error))
+                _log.warning(
+                    "the trash of a shard cannot give way",
+                    shard=place.group,
+                    error=str(error),
+                    hint="see `dwctl raft status`",
+                )
                 failed.add(place.group)
                 self._outages[place.group] = (self._outages.get(place.group, (now, now))[0], now)
         return lost

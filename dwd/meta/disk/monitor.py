@@ -112,7 +112,7 @@ class DiskMonitor:
                 try:
                     await self.refresh()
                 except DwError as error:
-                    _log.warning("failed to check the metadata disk", error=str(error))
+                    _log.warning("failed to check the metadata disk", error=str(error), hint="check the disk")
                     await asyncio.sleep(ROOMY_SECONDS)
         finally:
             for stop in stops:
@@ -122,11 +122,15 @@ class DiskMonitor:
         free, total = self._measure()
         try:
             if freed := adjust_ballast(self._files, self._ballast, free, total, starting=starting):
-                _log.warning("the metadata disk is full; released the space of the ballast file", bytes=freed)
+                _log.warning(
+                    "the metadata disk is full; released the space of the ballast file",
+                    bytes=freed,
+                    hint="free space on that disk",
+                )
             self._has_ballast_failed = False
         except DwError as error:  # neither the start nor the reserve depends on the ballast
             if not self._has_ballast_failed:
-                _log.warning("failed to resize the ballast file", error=str(error))
+                _log.warning("failed to resize the ballast file", error=str(error), hint="check the disk")
             self._has_ballast_failed = True
         return self._measure()
 

@@ -237,7 +237,7 @@ class JobRunner:
             except LeaseLost:
                 pass
             except DwError as error:
-                _log.warning("job progress report rejected", job=job_name(job.id), error=str(error))
+                _log.info("job progress report rejected", job=job_name(job.id), error=str(error))
             if job.lost_reason:
                 _LOST.add(kind=job.kind)
                 _log.info("job no longer runs on this node", job=job_name(job.id), kind=job.kind, why=job.lost_reason)
@@ -245,7 +245,13 @@ class JobRunner:
             if job.admitted and await self._find_missing_permission(job):
                 return  # the next runner waits for that permission
             if min(job.silent_seconds, transfers.seconds_since_progress) > self._options.stall:
-                _log.warning("job step is stalled", job=job_name(job.id), kind=job.kind, step=job.step_name)
+                _log.warning(
+                    "job step is stalled",
+                    job=job_name(job.id),
+                    kind=job.kind,
+                    step=job.step_name,
+                    hint="run `dwctl why`",
+                )
                 job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
                 if self._is_out_of_retries(job):
                     body.cancel()
@@ -309,7 +315,12 @@ class JobRunner:
             nodes = self._meta.view.topology().nodes
             others = any(row.node != self._node and row.liveness is Liveness.UP for row in nodes)
             if others and await self.is_unfit(job.kind, job.arguments):
-                _log.warning("this node lacks a resource that the job requires", job=job_name(job.id), kind=job.kind)
+                _log.warning(
+                    "this node lacks a resource that the job requires",
+                    job=job_name(job.id),
+                    kind=job.kind,
+                    hint="see `dwctl job show`",
+                )
                 self._declined.add(job.id)
         return job.id in self._declined
 
@@ -343,7 +354,13 @@ class JobRunner:
 
     async def _finish_job(self, job: LeasedJob, state: JobState, failure: DwError | None) -> None:
         if failure and failure.code == NO_PROGRESS and job.kind in PAUSED_KINDS and not job.cancelling:
-            _log.warning("pausing a job that keeps failing", job=job_name(job.id), kind=job.kind, error=str(failure))
+            _log.warning(
+                "pausing a job that keeps failing",
+                job=job_name(job.id),
+                kind=job.kind,
+                error=str(failure),
+                hint="fix it, then resume the job",
+            )
             with contextlib.suppress(DwError):  # the next runner tries again
                 _ = await job.control(AskJob(job=job.id, wish=JobWish.PAUSE))
                 job.mark_lease_lost("is paused")

@@ -112,7 +112,7 @@ class AddressTable:
         try:
             await asyncio.to_thread(save, self._files, self._path, present.own, present.hints)
         except DwError as error:
-            _log.warning("cannot save node addresses", error=error.message)
+            _log.warning("cannot save node addresses", error=error.message, hint="check the disk")
             return
         self._written = present
 
@@ -175,7 +175,13 @@ class TwinSightings:
     def record(self, node: NodeId, holder_address: str, twin: str) -> None:
         """Records that a second daemon, which `twin` locates, has tried to act as the node at `holder_address`."""
         if node not in self.list_recent():
-            _log.warning("a node runs twice", peer=hex_id(node), address=holder_address, twin=twin)
+            _log.warning(
+                "a node runs twice",
+                peer=hex_id(node),
+                address=holder_address,
+                twin=twin,
+                hint="stop the copy that should not run",
+            )
         self._seen_at[node] = self._clock.monotonic()
 
     def list_recent(self) -> list[NodeId]:

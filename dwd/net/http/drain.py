@@ -53,7 +53,12 @@ async def drain(
     listener.stop_accepting()
     await wait_while(lambda: gate.count > 0)
     if gate.count:
-        _log.warning("closing remaining connections at shutdown", listener=gate.name, count=gate.count)
+        _log.warning(
+            "closing remaining connections at shutdown",
+            listener=gate.name,
+            count=gate.count,
+            hint="to wait longer, raise `[stop] drain_seconds`",
+        )
     await listener.close()
     http.pre_shutdown()
     await http.shutdown(CUT_SECONDS)

@@ -239,7 +239,11 @@ class Listener:
                     answers -= 1
                 excess, self._flooded_at = excess - 1, now
                 self._limiter.count_refusal()
-                self._warn("rejecting connections: they arrive too fast", address=get_peer_host(address))
+                self._warn(
+                    "rejecting connections: they arrive too fast",
+                    "make this client reuse its connections",
+                    address=get_peer_host(address),
+                )
         return True
 
     def _accept(self, listening: socket.socket) -> bool:
@@ -250,7 +254,11 @@ class Listener:
             return False
         except OSError as error:
             if classify_errno(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
-                self._warn("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
+                self._warn(
+                    "briefly not accepting connections",
+                    "run `dwctl doctor`",
+                    error=errno.errorcode.get(error.errno or 0, str(error)),
+                )
                 self._pause_accepting(listening, PAUSE_SECONDS)
             return False
         self._admit(accepted, get_peer_host(address))
@@ -267,7 +275,12 @@ class Listener:
             connecting.task = self._tasks.spawn(self._connect(accepted, permit, has_header=has_header), name="connect")
             connecting.task.add_done_callback(connecting.close_if_unstarted)
             return
-        self._warn("rejecting connections: the limit is reached", address=address, open=self._limiter.count)
+        self._warn(
+            "rejecting connections: the limit is reached",
+            "raise the connection limit, or add nodes",
+            address=address,
+            open=self._limiter.count,
+        )
         self._start_refusal(accepted, address)
 
     def _start_refusal(self, accepted: socket.socket, address: str, *, is_flood: bool = False) -> None:
@@ -285,7 +298,11 @@ class Listener:
             await self._attach_protocol(accepted, partial(self._make, place))
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
-                self._warn("rejecting a trusted proxy that sends no PROXY header", address=place.address)
+                self._warn(
+                    "rejecting a trusted proxy that sends no PROXY header",
+                    "turn on the PROXY protocol in that proxy",
+                    address=place.address,
+                )
             place.release()
             accepted.close()
 
@@ -333,7 +350,11 @@ class Listener:
         except OSError:
             return False
         _no_descriptor.add(1, listener=self._limiter.name)
-        self._warn("rejecting connections: out of file descriptors", address=get_peer_host(address))
+        self._warn(
+            "rejecting connections: out of file descriptors",
+            "raise the limit of open files",
+            address=get_peer_host(address),
+        )
         accepted.setblocking(False)
         self._close_gracefully(accepted)
         RESERVED.refill()
@@ -358,12 +379,12 @@ class Listener:
                 _ = accepted.recv(1 << 16)
         accepted.close()
 
-    def _warn(self, what: str, **facts: str | int) -> None:
+    def _warn(self, what: str, hint: str, **facts: str | int) -> None:
         now = self._clock.monotonic()
         self._unlogged += 1
         if now - self._warned_at >= SAY_SECONDS:
             self._warned_at = now
-            _log.warning(what, listener=self._limiter.name, count=self._unlogged, **facts)
+            _log.warning(what, listener=self._limiter.name, count=self._unlogged, **facts, hint=hint)
             self._unlogged = 0
 
     def _log_failure(self, name: str, error: BaseException) -> None:

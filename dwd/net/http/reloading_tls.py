@@ -74,7 +74,12 @@ class SavedCertificates:
         try:
             write_private(self.directory / f"tls-{listener}.sealed", box)
         except DwError as error:
-            _log.warning("cannot save a copy of the certificate", certificate=str(source), error=error.message)
+            _log.warning(
+                "cannot save a copy of the certificate",
+                certificate=str(source),
+                error=error.message,
+                hint="check the disk",
+            )
 
     def load(self, listener: str, source: Path) -> tuple[bytes, bytes] | None:
         """Returns the chain and the key, or None if there is no copy of the certificate file `source`."""

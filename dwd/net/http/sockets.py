@@ -33,7 +33,11 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
         if host != "::" or error.errno != errno.EADDRINUSE:
             raise
     sockets = await _open_sockets(host, port, backlog, copies, is_dual_stack=False)
-    _log.warning("listening only on IPv6: the port is in use on IPv4", port=port)
+    _log.warning(
+        "listening only on IPv6: the port is in use on IPv4",
+        port=port,
+        hint="stop the other program, or choose another port",
+    )
     return sockets
 
 

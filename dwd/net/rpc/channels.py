@@ -225,7 +225,7 @@ async def _collect_ended_calls() -> None:
 
 
 def _log_task_failure(task: str, error: BaseException) -> None:
-    _log.warning("a gRPC channel task failed", task=task, exc_info=error)
+    _log.warning("a gRPC channel task failed", task=task, exc_info=error, hint="report it if it repeats")
 
 
 def retransmit_sooner(addresses: Iterable[str]) -> None:

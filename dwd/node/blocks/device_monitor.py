@@ -58,7 +58,7 @@ class DeviceMonitor:
             done, pending = await asyncio.wait(pending, timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 paths = [str(slot.path) for slot, task in self._under_way.items() if task in pending]
-                _log.warning("starting without the devices that are slow to open", paths=paths)
+                _log.warning("starting without the devices that are slow to open", paths=paths, hint="check the device")
                 return
         errors = [task.result() for task in self._under_way.values()]
         mistakes = [error for error in errors if isinstance(error, Conflict | VersionRefused)]
@@ -89,7 +89,9 @@ class DeviceMonitor:
             try:
                 await self._check_and_recover(slot, slot.device)
             except (DwError, OSError) as error:
-                _log.warning("device is still out of service", path=str(slot.path), error=str(error))
+                _log.warning(
+                    "device is still out of service", path=str(slot.path), error=str(error), hint="check the device"
+                )
         failure = await self._try_open(slot) if slot.device is None else None
         if slot.device is not None and slot.device.serves:
             await self.opener.share_added_list(slot)

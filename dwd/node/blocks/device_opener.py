@@ -176,7 +176,12 @@ class DeviceOpener:
         except Busy:
             raise
         except (DwError, OSError) as error:  # a disk that dropped off the bus leaves a mount that only gives errors
-            _log.warning("cannot read a device's directory", path=str(slot.path), error=str(error))
+            _log.warning(
+                "cannot read a device's directory",
+                path=str(slot.path),
+                error=str(error),
+                hint="check its mount and permissions",
+            )
         if device is not None and (marker is None or marker.device != device.id):
             slot.device, slot.reason, slot.rejected = None, device.reason or "its disk was removed", ""
             self._setup.remove(device.id)

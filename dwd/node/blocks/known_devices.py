@@ -52,7 +52,9 @@ class KnownDevices:
         try:
             write_private(self._file, json.dumps(document, indent=2).encode() + b"\n")
         except DwError as error:
-            _log.warning("cannot record this node's devices", path=str(self._file), error=error.message)
+            _log.warning(
+                "cannot record this node's devices", path=str(self._file), error=error.message, hint="check the disk"
+            )
 
 
 def parse_known_devices(content: bytes) -> dict[Path, KnownDevice] | None:

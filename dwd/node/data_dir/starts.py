@@ -47,7 +47,11 @@ class StartTokens:
         known = self._current.get(str(directory))
         old = known is not None and self._read_token(directory) not in known
         if old:
-            _log.warning("directory is older than the one this node last used, or has moved here", path=str(directory))
+            _log.warning(
+                "directory is older than the one this node last used, or has moved here",
+                path=str(directory),
+                hint="check that the right disks are mounted",
+            )
         return old
 
     def has_used(self, directory: Path) -> bool:

@@ -17,4 +17,8 @@ def restrict_keys(paths: Paths) -> None:
     changed = make_private((paths.identity / NODE_FILE, paths.identity / SEALING_FILE, paths.keyring))
     if changed:  # otherwise the operator's files were opened on purpose
         changed += make_private(paths.identity.parent / "operator" / name for name in _OPERATOR_FILES)
-        _log.warning("keys were open to other users, and are now private", files=[str(path) for path in changed])
+        _log.warning(
+            "keys were open to other users, and are now private",
+            files=[str(path) for path in changed],
+            hint="if others use this machine, rotate the keys",
+        )

@@ -126,7 +126,7 @@ async def recover_if_expired(settings: Settings, *, clock: Clock, files: Files) 
             message = f"{expired.message}; it was not renewed: {error.message}"
             hint = error.hint if error.code == "recover.clock_unconfirmed" else expired.hint
             raise Unauthenticated(expired.code, message, hint=hint) from error
-        _log.warning("renewed an expired certificate", checked=recovered.checked)
+        _log.info("renewed an expired certificate", checked=recovered.checked)
 
 
 async def _recover_unattended(settings: Settings, clock: Clock, files: Files) -> RecoveredIdentity:

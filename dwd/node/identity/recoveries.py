@@ -65,7 +65,9 @@ def record_recovery(files: Files, paths: Paths, recovery: Recovery) -> None:
 def log_recoveries(files: Files, paths: Paths) -> None:
     """Logs a warning for each recorded recovery."""
     for recovery in read_recoveries(files, paths):
-        _log.warning("this node's certificate was recovered", **asdict(recovery))
+        _log.warning(
+            "this node's certificate was recovered", **asdict(recovery), hint="if unexpected, see `dwctl audit query`"
+        )
 
 
 def audit_identity_recovery(files: Files, paths: Paths, credential: Credential, trail: AuditLog) -> None:

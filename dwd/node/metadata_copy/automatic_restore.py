@@ -54,4 +54,5 @@ def restore_if_lost(settings: Settings, files: Files, config: Path | None) -> No
         device=str(restored.device),
         copied_at=format_instant(restored.manifest.unix_ms),
         warnings=restored.warnings,
+        hint="run `dwctl cluster verify`",
     )

@@ -32,7 +32,7 @@ def set_copies_aside(context: NodeContext) -> None:
     """Renames this node's metadata copies, with blocking I/O. The copy worker must not be running."""
     _, faults = ask_devices(context.device_paths, partial(_set_copy_aside, context), CALL_SECONDS)
     for fault in faults:
-        _log.warning("cannot set the metadata copy aside", error=fault)
+        _log.warning("cannot set the metadata copy aside", error=fault, hint="check the device")
 
 
 def _set_copy_aside(context: NodeContext, device: Path) -> None:
@@ -41,4 +41,4 @@ def _set_copy_aside(context: NodeContext, device: Path) -> None:
         target = device / f"{DIRECTORY}-set-aside-{context.clock.unix_ms()}"
         context.files.rename(device / DIRECTORY, target)
         context.files.sync_directory(device)
-        _log.warning("metadata copy set aside", path=str(target))
+        _log.info("metadata copy set aside", path=str(target))

@@ -51,7 +51,11 @@ async def rejoin_after_restore(context: NodeContext, channels: Channels) -> None
     if has_later_changes(decode_report(context.files.read(directory / INDEX)), order):
         context.files.write_durably(directory / LATER_CHANGES, b"")
     await context.epochs.lift_fence()
-    _log.warning("replicas set aside, because the other node was restored without them", path=str(directory))
+    _log.warning(
+        "replicas set aside, because the other node was restored without them",
+        path=str(directory),
+        hint="see `dwd set-aside list`",
+    )
 
 
 def has_later_changes(report: NodeReport, order: RecoveryOrder | None) -> bool:
@@ -159,4 +163,4 @@ def _reset_devices(context: NodeContext) -> None:
     set_copies_aside(context)
     _, faults = ask_devices(context.device_paths, remove_fence, CALL_SECONDS)
     for fault in faults:
-        _log.warning("cannot reset the device's layout fence", error=fault)
+        _log.warning("cannot reset the device's layout fence", error=fault, hint="check the device")

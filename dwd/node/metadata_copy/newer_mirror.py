@@ -74,7 +74,7 @@ async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: 
         await context.epochs.commit(build_restore_order(context, peers, restored, ordered_by=ORDERED_BY))
     if not outdated:
         return False
-    _log.warning("another node has later changes than the restored copy; recovering from it", groups=outdated)
+    _log.info("another node has later changes than the restored copy; recovering from it", groups=outdated)
     with closing(Databases(context.paths.groups, cluster=context.identity.cluster_id, files=context.files)) as stored:
         for group in outdated:
             await log.drop(group)
@@ -163,7 +163,9 @@ async def _wait_for_reports(context: NodeContext, channels: Channels, peers: Col
     deadline = context.clock.monotonic() + WAIT_SECONDS
     reports = await fetch_reports(channels, peers)
     if silent := set(peers) - reports.keys():
-        _log.warning("waiting for nodes that may have later changes", nodes=sorted(map(hex_id, silent)))
+        _log.warning(
+            "waiting for nodes that may have later changes", nodes=sorted(map(hex_id, silent)), hint="start those nodes"
+        )
     while silent and context.clock.monotonic() < deadline:
         await asyncio.sleep(PAUSE_SECONDS)
         reports |= await fetch_reports(channels, silent)
@@ -191,4 +193,7 @@ def _require_mirror(context: NodeContext, *, is_silent: bool, unusable: Collecti
             raise Unavailable("node.mirror_required", "the other node may have later changes, and is down", hint=hint)
         context.files.remove(required)
     if is_silent:
-        _log.warning("starting from the restored copy, without later changes")
+        _log.warning(
+            "starting from the restored copy, without later changes",
+            hint="see `dwd set-aside list` on nodes that return",
+        )

@@ -225,7 +225,12 @@ class CopyTarget:
                 await work
             except DwError as error:
                 if activity.error is None:
-                    _log.warning("cannot copy the metadata to a device", path=str(self.path), error=error.message)
+                    _log.warning(
+                        "cannot copy the metadata to a device",
+                        path=str(self.path),
+                        error=error.message,
+                        hint="check the device",
+                    )
                 activity.error = error
                 activity.back_off(self._context.clock.monotonic())
                 if activity is self._update:

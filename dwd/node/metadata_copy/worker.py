@@ -163,7 +163,11 @@ class MetadataCopy:
         if late := list_lacking():
             for target in late:
                 target.is_late = True
-                _log.warning("changes are acknowledged without a late copy of the metadata", path=str(target.path))
+                _log.warning(
+                    "changes are acknowledged without a late copy of the metadata",
+                    path=str(target.path),
+                    hint="check the device",
+                )
             self._publish_status()
 
     def _list_awaited_targets(self) -> list[CopyTarget]:

@@ -122,7 +122,13 @@ class WorkerProcess:
             if reason != _STOP_REQUESTED:
                 self.last_failure = (self._clock.monotonic(), f"{self._kind.name} {reason}")
             self._kind.count_replacement()
-            _log.warning(f"replacing a {self._kind.name}", **self._kind.fields, reason=reason, in_seconds=pause)
+            _log.warning(
+                f"replacing a {self._kind.name}",
+                **self._kind.fields,
+                reason=reason,
+                in_seconds=pause,
+                hint="report it if it repeats",
+            )
             self._set_state(GatewayWorkerState.BACKING_OFF)
             await _wait(self._stopping, pause)
 

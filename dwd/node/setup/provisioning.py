@@ -64,7 +64,12 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
         except DwError as error:
             if exit_code(error) not in _TEMPORARY:
                 raise
-            _log.warning("cannot set up the store yet", error=error.message, retry_seconds=retry_seconds)
+            _log.warning(
+                "cannot set up the store yet",
+                error=error.message,
+                retry_seconds=retry_seconds,
+                hint="if this lasts, see `dwctl status`",
+            )
             await asyncio.sleep(retry_seconds)
             retry_seconds = min(2 * retry_seconds, RETRY_SECONDS_MAX)
         else:
@@ -95,7 +100,7 @@ class _BucketFolders:
 def _mark_folders(folders: Sequence[Path]) -> None:
     for folder in folders:
         if set(list_names(folder)) - {BUCKET_MARK}:
-            _log.warning("the files in a bucket's folder are not served; upload them", folder=str(folder))
+            _log.warning("the files in a bucket's folder are not served", folder=str(folder), hint="upload them")
         with suppress(OSError):
             if not folder.is_mount():  # it may outlive the store's volume on purpose
                 (folder / BUCKET_MARK).touch()
@@ -115,7 +120,7 @@ async def _apply_file(context: AdminContext, settings: Settings, file: Path, ope
     if status in _TEMPORARY:
         raise Unavailable("quickstart.apply_unfinished", f"applying {file} did not finish")
     if status == Exit.SAFETY_REFUSED and read_delay_seconds(context.meta.view):  # a stopped store approves nothing
-        _log.warning("the file was not applied; run `dwctl apply` yourself to request approval", file=str(file))
+        _log.warning("the file was not applied", file=str(file), hint="run `dwctl apply` yourself to request approval")
     elif status != Exit.DONE:
         hint = f"correct the error above, or unset {APPLY} to start without the file"
         raise InvalidArgument("quickstart.apply", f"cannot apply {file}", hint=hint)
@@ -144,7 +149,12 @@ async def _set_webhooks(context: AdminContext, webhooks: tuple[remotes.RemoteSpe
             try:
                 await remotes.remove_remote(context, remote.name, by=_WEBHOOK_AUTHOR)
             except Conflict as error:
-                _log.warning("a webhook without variables stays in use", remote=remote.name, error=error.message)
+                _log.warning(
+                    "a webhook without variables stays in use",
+                    remote=remote.name,
+                    error=error.message,
+                    hint="see `dwctl remote list`",
+                )
     for webhook in webhooks:
         await remotes.set_remote(context, webhook, by=_WEBHOOK_AUTHOR)
 

@@ -116,7 +116,7 @@ class Sender:
                 deadline=self._new_deadline()
             )  # the shard may have got new rules before this node
             if not await self._is_wanted(group, bucket, remote_exists=remote_exists):
-                _log.warning("events discarded: their webhook is failing and no rule uses it", bucket=bucket)
+                _log.info("events discarded: their webhook is failing and no rule uses it", bucket=bucket)
                 command = RemoveEvents(bucket=bucket, webhook=self._name, position=end)
                 while (await self._meta.shard(group, command, deadline=self._new_deadline())).count == command.limit:
                     continue

@@ -96,7 +96,11 @@ class TierSweep:
         names = await self._tiers.list_names(scheme, after)
         if not names or names[-1] <= after:
             if names:
-                _log.warning("remote listing does not continue: only the first page is swept", depot=scheme)
+                _log.warning(
+                    "remote listing does not continue: only the first page is swept",
+                    depot=scheme,
+                    hint="check that the remote supports paged listings",
+                )
             await self._passes.finish(pass_name)
             return
         for start in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once

@@ -111,7 +111,9 @@ class RemoteTiers:
             async with self._guard_call(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):
                 sealed = await self._read_encrypted(tier, stored, span)
         except Unavailable as error:
-            _log.warning("cannot read a block from a remote tier", depot=str(tier), error=error.message)
+            _log.warning(
+                "cannot read a block from a remote tier", depot=str(tier), error=error.message, hint="check the remote"
+            )
             raise Unavailable(
                 AWAY, f"Remote {tier.remote}, which stores this data, is unavailable. Please try again."
             ) from error
@@ -132,7 +134,12 @@ class RemoteTiers:
             try:
                 undeleted = await self.remove(scheme, tuple(blocks_by_name))
             except DwError as error:
-                _log.warning("deletion of blocks from a remote tier is deferred", depot=scheme, error=error.message)
+                _log.warning(
+                    "deletion of blocks from a remote tier is deferred",
+                    depot=scheme,
+                    error=error.message,
+                    hint="check the remote",
+                )
             else:
                 deleted.update(block for name, block in blocks_by_name.items() if name not in undeleted)
         return frozenset(deleted)

@@ -122,7 +122,9 @@ class MirrorKind:
                 raise Unavailable(error.code, error.message, hint=error.hint) from error
             findings = replace(await self._records.read_findings(job.id), overlap=f"{error.message}; {error.hint}")
             await self._records.save_findings(findings, job.fence)
-            _log.warning("pausing a bucket mirror", job=job_name(job.id), error=error.message)
+            _log.warning(
+                "pausing a bucket mirror", job=job_name(job.id), error=error.message, hint="fix it, then resume the job"
+            )
             _ = await job.control(AskJob(job=job.id, wish=JobWish.PAUSE))
             raise LeaseLost(FENCED, f"job {job_name(job.id)} is paused") from error
 
@@ -168,6 +170,7 @@ class MirrorKind:
                     key=pending.key,
                     upload=pending.upload,
                     error=error.message,
+                    hint="abort that upload in the target",
                 )
 
     async def _check_tags(self, spec: MirrorSpec, source: RemoteBucket, target: RemoteBucket) -> None:

@@ -32,7 +32,11 @@ async def record_route(meta: MetaClient, row: RemoteRow, *, deadline: float) -> 
     command = SetSetting(name=_build_setting_name(row.name), value=row.endpoint or _AWS)
     _ = await meta.control(command, deadline=deadline)
     await meta.refresh_view(deadline=deadline)  # a bucket that is opened next keeps its route
-    _log.warning("the remote's name does not resolve, so it may use the proxy in the environment", remote=row.name)
+    _log.warning(
+        "the remote's name does not resolve, so it may use the proxy in the environment",
+        remote=row.name,
+        hint="check the name and this node's resolver",
+    )
 
 
 async def forget_route(meta: MetaClient, remote: str, *, deadline: float) -> None:

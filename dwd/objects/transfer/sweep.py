@@ -368,7 +368,14 @@ class Sweep:
 
     def _record_skipped_object(self, key: str, version: str, error: DwError) -> FailedObject:
         job = job_name(self._job.id)
-        _log.warning("cannot transfer an object", job=job, key=key, version=version, error=str(error))
+        _log.warning(
+            "cannot transfer an object",
+            job=job,
+            key=key,
+            version=version,
+            error=str(error),
+            hint="see `dwctl bucket compare`",
+        )
         failure = FailedObject(key=key, why=error.message)
         if error.retryable:
             self._temporary_error = error

@@ -174,7 +174,10 @@ class ClockGuard:
         if off:
             seconds = self._skew.distance_ms / 1000 if self._skew is not None else 0.0
             _log.warning(
-                "clock skew detected: this node will not campaign or lead", offset_seconds=seconds, known=self._known
+                "clock skew detected: this node will not campaign or lead",
+                offset_seconds=seconds,
+                known=self._known,
+                hint="synchronize the clocks with NTP",
             )
         else:
             _log.info("clock skew resolved: this node can lead again", known=self._known)
@@ -193,6 +196,10 @@ class ClockGuard:
                 self._trusted_offset_ms = ahead
             else:
                 self._jumped_at = self._clock.monotonic()
-                _log.warning("this node's clock jumped", seconds=(ahead - self._trusted_offset_ms) / 1000)
+                _log.warning(
+                    "this node's clock jumped",
+                    seconds=(ahead - self._trusted_offset_ms) / 1000,
+                    hint="check this machine's NTP service",
+                )
                 self._on_jump()
         return ahead

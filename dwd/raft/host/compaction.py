@@ -92,11 +92,15 @@ class Compaction:
                     await self._compact_if_unneeded(replica, _cap_for_witness(replica, durable), now, pinned=pinned)
             except (NoSpace, Busy) as error:
                 self._not_before[group] = now + RETRY_SECONDS
-                _log.warning("log compaction deferred", **replica.names(), error=error.message)
+                _log.warning("log compaction deferred", **replica.names(), error=error.message, hint="check the disk")
                 return
             if durable is None:
                 self._not_before[group] = now + RETRY_SECONDS
-                _log.warning("checkpoint blocked by a long-running read", **replica.names())
+                _log.warning(
+                    "checkpoint blocked by a long-running read",
+                    **replica.names(),
+                    hint="close any program that has this database open",
+                )
         finally:
             self._running.discard(group)
 
@@ -133,7 +137,11 @@ class Compaction:
         if needed is None or needed >= index:
             await self._compact_to(replica, index)
         elif pinned and not (log and log.can_exceed_budget(is_retry=bool(replica.dropped_followers))):
-            _log.warning("not enough free space to keep the log for a follower that catches up", **replica.names())
+            _log.warning(
+                "not enough free space to keep the log for a follower that catches up",
+                **replica.names(),
+                hint="free space on the metadata disk",
+            )
             replica.dropped_followers |= self._list_waiting_followers(replica, index)
             await self._compact_to(replica, index)
         else:

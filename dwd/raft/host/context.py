@@ -50,7 +50,7 @@ class RejectionLog:
             return
         self._next_log_at[reason] = now + LOG_SECONDS
         self._unlogged[reason] = 0
-        _log.warning(
+        _log.info(
             "messages rejected", reason=reason, count=unlogged, group=group, source=source, from_node=hex_id(node)
         )
 

@@ -343,7 +343,13 @@ class Engine:
         try:
             await work
         except Busy as error:
-            _log.warning("replica operation rejected", group=group, code=error.code, error=error.message)
+            _log.warning(
+                "replica operation rejected",
+                group=group,
+                code=error.code,
+                error=error.message,
+                hint="see `dwctl raft status`",
+            )
         except Exception as error:  # noqa: BLE001 - as in `_run_or_stop_group`
             if self.replicas.get(group) is replica or isinstance(error, StorageFailed):
                 self.fail(group, error)

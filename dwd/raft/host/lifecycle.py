@@ -245,7 +245,9 @@ class Lifecycle:
             position = await lane.submit(machine.position)
             log, write = reconcile(log, position)
             if write is not None:
-                _log.warning("log reset to the state machine's position", group=log.group)
+                _log.warning(
+                    "log reset to the state machine's position", group=log.group, hint="see `dwctl raft status`"
+                )
                 await self._context.log.write([write])
             self._start_replica(log, machine, position, lane)
         except BaseException:

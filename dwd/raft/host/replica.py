@@ -283,7 +283,12 @@ class Replica:
         """Ends any quarantine after a snapshot has replaced the state."""
         if self.quarantined is not None:
             RESEEDED.add(1, group=self.group)
-            _log.warning("replica reseeded and released from quarantine", **self.names(), reason=self.quarantined)
+            _log.warning(
+                "replica reseeded and released from quarantine",
+                **self.names(),
+                reason=self.quarantined,
+                hint="check the disk",
+            )
             self.quarantined = None
             self.core.allow_leading(allowed=True)
 
@@ -412,7 +417,13 @@ class Replica:
 
     def _record_absence(self, absent: Absent) -> None:
         if self.soft.role is Role.LEADER and absent.source not in self.absent:
-            _log.warning("replica is missing", **self.names(), missing=absent.source, reason=absent.reason.name.lower())
+            _log.warning(
+                "replica is missing",
+                **self.names(),
+                missing=absent.source,
+                reason=absent.reason.name.lower(),
+                hint="see `dwctl raft status`",
+            )
             changes.notify()
         self.absent[absent.source] = absent.reason
         self.core.report_unreachable(absent.source)

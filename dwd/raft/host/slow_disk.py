@@ -81,9 +81,11 @@ class SlowDisk:
             for node in self._list_peers():
                 self._transport.send(node, NODES, [Pace(sync_us=int(seconds * 1_000_000))])
         if self._pace.update_status(now):
-            log = _log.warning if self._pace.slow else _log.info
             rounded = None if seconds is None else round(seconds, 3)
-            log("log disk is slow" if self._pace.slow else "log disk is no longer slow", sync_p99_seconds=rounded)
+            if self._pace.slow:
+                _log.warning("log disk is slow", sync_p99_seconds=rounded, hint="measure it with `dwctl debug perf`")
+            else:
+                _log.info("log disk is no longer slow", sync_p99_seconds=rounded)
             self._not_before.clear()
         if self._pace.slow or self.has_poor_links():
             self._transfer_leaderships(now)
@@ -124,4 +126,4 @@ class SlowDisk:
             _log.info("leadership transfer failed", group=group, reason=reason, error=error.message)
         else:
             HANDED_OVER.add(1, reason=reason)
-            _log.warning("leadership transferred", group=group, reason=reason)
+            _log.info("leadership transferred", group=group, reason=reason)

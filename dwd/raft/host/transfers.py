@@ -240,7 +240,11 @@ class Transfers:
                 if error.code == NO_ROOM:
                     raise
                 _log.warning(
-                    "snapshot transfer interrupted", **replica.names(), offset=transfer.offset, error=str(error)
+                    "snapshot transfer interrupted",
+                    **replica.names(),
+                    offset=transfer.offset,
+                    error=str(error),
+                    hint="see `dwctl node links`",
                 )
                 if error.code == SLOW:
                     transfer.chunk_seconds *= 2 if transfer.stage is SnapshotStage.RECEIVING else 1

@@ -128,7 +128,13 @@ class RaftLog:
             )
         for log in opened.logs.values():
             if log.doubt is not Doubt.NONE:
-                _log.warning("log tail is unverified", group=log.group, replica=log.replica, doubt=log.doubt.value)
+                _log.warning(
+                    "log tail is unverified",
+                    group=log.group,
+                    replica=log.replica,
+                    doubt=log.doubt.value,
+                    hint="keep the other voters running",
+                )
         count = sum(len(log.entries) for log in opened.logs.values())
         _log.info("log recovered", groups=len(opened.logs), entries=count, segments=len(opened.segments))
         return cls(files=files, opened=opened, options=options, on_fatal=on_fatal, start_worker=start_worker)
@@ -340,7 +346,9 @@ class RaftLog:
                 remove_durably(self._files, self._policy.path(segment))
                 removed.append(segment)
         except StorageFailed as error:
-            _log.warning("failed to remove log segment", segment=segments[len(removed)], error=str(error))
+            _log.warning(
+                "failed to remove log segment", segment=segments[len(removed)], error=str(error), hint="check the disk"
+            )
         return removed
 
     def _on_segments_removed(self, future: asyncio.Future[list[int]]) -> None:

@@ -202,7 +202,13 @@ class Epochs:
                 self._logged_at.clear()
             self._logged_at[peer] = now
             own = epoch_name(self._record.epoch)
-            _log.warning(message, peer=hex_id(peer), its_epoch=epoch_name(epoch), epoch=own)
+            _log.warning(
+                message,
+                peer=hex_id(peer),
+                its_epoch=epoch_name(epoch),
+                epoch=own,
+                hint="see `dwctl cluster recover history`",
+            )
 
 
 def epoch_name(epoch: int) -> str:

@@ -128,6 +128,7 @@ class Execution:
                 epoch=epoch_name(order.epoch),
                 plan=order.plan.hash,
                 ordered_by=order.ordered_by,
+                hint="run `dwctl cluster verify`",
             )
 
     async def _install(
@@ -140,7 +141,12 @@ class Execution:
             restart = self._set_aside.take_back
         voter = make_sole_voter(self._node, installation.replica)
         await restart(plan.group, last=plan.kept, voter=voter, term=installation.term)
-        _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
+        _log.warning(
+            "group restarted with this node as its only voter",
+            group=plan.group,
+            kept=plan.kept,
+            hint="see `dwctl raft status`",
+        )
 
     def _check_replicas_unchanged(self, order: RecoveryOrder) -> None:
         report = self.report()

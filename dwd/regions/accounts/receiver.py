@@ -187,7 +187,12 @@ class AccountReceiver:
                 async for page in self._fetch_pages(region, revoked=True):
                     await self._merge_page([offered for offered in page if offered.account.name in pending])
             except DwError as error:  # another region may have them
-                _log.warning("cannot fetch the secrets of records", region=region.name, error=str(error))
+                _log.warning(
+                    "cannot fetch the secrets of records",
+                    region=region.name,
+                    error=str(error),
+                    hint="see `dwctl region health`",
+                )
 
     async def _describe_keys(self, sender: Region, _request: AskKeyStates) -> KeyStates:
         if sender.witness:
@@ -200,7 +205,11 @@ class AccountReceiver:
         if clashes.is_clash(view, bucket):
             if command := clashes.plan_automatic_merge(view, federation, bucket):
                 await self._meta.control(command, deadline=self._new_deadline())
-                _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
+                _log.warning(
+                    "merged two buckets with the same name created in different regions",
+                    bucket=bucket.name,
+                    hint="review it with `dwctl bucket show`",
+                )
         elif bucket.notes.values(LIVE):
             if not local:
                 await self._merge(OfferedAccount(account=bucket))
@@ -218,7 +227,9 @@ class AccountReceiver:
                 if self._is_drop_pending and await self._is_drop_pending(bucket.name):
                     return
                 _log.warning(
-                    "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
+                    "keeping a bucket deleted in another region because it has objects here",
+                    bucket=bucket.name,
+                    hint="empty and delete it here if it is not needed",
                 )
                 await self._meta.control(ReviveBucket(name=bucket.name, identity=local), deadline=self._new_deadline())
 

@@ -131,7 +131,12 @@ class AutoFailover:
         except InvariantViolation:
             raise
         except (DwError, TimeoutError) as error:
-            _log.warning("could not count the loss of a failover exactly", failover=record.name, error=repr(error))
+            _log.warning(
+                "could not count the loss of a failover exactly",
+                failover=record.name,
+                error=repr(error),
+                hint="see `dwctl failover history`",
+            )
         return replace(backlog, is_upper_bound=True) if are_disks_current and is_tracked else None
 
     async def _has_old_disks(self, federation: Federation, record: Failover) -> bool:

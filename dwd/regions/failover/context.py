@@ -116,6 +116,7 @@ class FailoverContext:
             source=source.name,
             target=target.name,
             by=record.by,
+            hint="see `dwctl failover history`",
         )
         return record
 

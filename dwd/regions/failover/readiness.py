@@ -266,7 +266,9 @@ class ReadinessMonitor:
         except InvariantViolation:
             raise
         except DwError as error:
-            _log.warning("cannot judge the buckets after a failover", error=error.code)
+            _log.warning(
+                "cannot judge the buckets after a failover", error=error.code, hint="run `dwctl failover readiness`"
+            )
         return [f"it is unknown which buckets serve; run `dwctl failover readiness {source.name}` in {target.name}"]
 
     async def _fetch_with_trials(

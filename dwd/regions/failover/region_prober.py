@@ -136,6 +136,7 @@ class RegionProber:
                 kind=kind.value,
                 description=kind.description,
                 out_of_reach=self.latest.list_unreachable(),
+                hint="see `dwctl region health`",
             )
         is_timed = self._lease_ms(federation) or federation.charter.auto_failover_lag_seconds_max
         is_due = is_timed or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS

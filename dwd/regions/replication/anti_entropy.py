@@ -233,7 +233,14 @@ class AntiEntropy:
             missing, damaged = diff.counts[Cause.MISSING], diff.counts[Cause.DAMAGED]
             state.clean = state.clean and not missing and diff.trouble is None
             if missing or damaged:
-                _log.warning("regions differ", region=region.name, bucket=diff.bucket, resent=missing, damaged=damaged)
+                _log.warning(
+                    "regions differ",
+                    region=region.name,
+                    bucket=diff.bucket,
+                    resent=missing,
+                    damaged=damaged,
+                    hint="if this repeats, run `dwctl geo verify`",
+                )
         if resume_at is not None:
             state.at = resume_at
         else:

@@ -109,7 +109,10 @@ class ReadThroughPins:
         while len(self._versions) > VERSIONS_MAX or self._count_blocks() > BLOCKS_MAX:
             oldest = next(iter(self._timers))
             if self._versions[oldest].is_replaced:
-                _log.warning("too many downloads by other regions: one of a deleted object may be cut")
+                _log.warning(
+                    "too many downloads by other regions: one of a deleted object may be cut",
+                    hint="repeat a failed download",
+                )
             self._release(oldest)
 
     async def find_block(self, name: Hashable, offset: int, deadline: float) -> PlacedBlock | None:

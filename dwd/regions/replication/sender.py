@@ -311,7 +311,12 @@ class Sender:
         try:
             wanted = None if row is None else shard_config.desired_replication(view, federation, row)
         except VersionRefused as error:
-            _log.warning("bucket keeps its previous replication settings", bucket=bucket, error=str(error))
+            _log.warning(
+                "bucket keeps its previous replication settings",
+                bucket=bucket,
+                error=str(error),
+                hint="see `dwctl geo status`",
+            )
             return None
         step = shard_config.next_step(share, wanted, now)
         return None if step is None or shard_config.is_step_postponed(view, step, now) else step
@@ -393,7 +398,11 @@ class Sender:
             turns.not_before, turns.failures, turns.error = self._clock.monotonic() + pause, turns.failures + 1, error
             if turns.failures == QUIET_FAILURES:
                 _log.warning(
-                    "replication is delayed", region=replicator.region.name, bucket=route.bucket, error=str(error)
+                    "replication is delayed",
+                    region=replicator.region.name,
+                    bucket=route.bucket,
+                    error=str(error),
+                    hint="see `dwctl geo status`",
                 )
         else:
             turns.not_before, turns.failures, turns.error = began + LOOK_SECONDS, 0, None

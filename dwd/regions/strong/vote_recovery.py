@@ -166,7 +166,12 @@ class VoteRecovery:
             except DwError as error:
                 if region.number not in state.excused:
                     raise Unavailable("geo.relearning", f"waiting for {region.name}: {error.message}") from error
-                _log.warning("relearning votes without one voter", bucket=pact.bucket, region=region.name)
+                _log.warning(
+                    "relearning votes without one voter",
+                    bucket=pact.bucket,
+                    region=region.name,
+                    hint="see `dwctl region health`",
+                )
                 state.done.add(region.number)
 
         await for_each_concurrent(remaining, run_step, at_once=len(remaining))

@@ -352,8 +352,8 @@ def _read_callback(name: str, callback: Callable[[], Reading]) -> list[tuple[flo
             (value, normalize_labels(tuple(labels.items()))) for value, labels in islice(reading, READINGS_MAX + 1)
         ]
     except Exception as error:  # noqa: BLE001 - one broken gauge must not take the others from the operator
-        _log.warning("gauge failed", metric=name, error=repr(error))
+        _log.warning("gauge failed", metric=name, error=repr(error), hint="report it if it repeats")
         return []
     if len(pairs) > READINGS_MAX:
-        _log.warning("gauge has too many label sets", metric=name, kept=READINGS_MAX)
+        _log.warning("gauge has too many label sets", metric=name, kept=READINGS_MAX, hint="report it if it repeats")
     return pairs[:READINGS_MAX]

@@ -147,7 +147,13 @@ async def apply_recovery(
     repair = await repair_shard_map(context, order, without=abandoned)
     await _record_recovery(context, order)  # clients may be waiting for this (`explain_unchecked_map`)
     await context.meta.refresh_view(deadline=context.deadline())  # until then, this node refuses the operator's calls
-    _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
+    _log.warning(
+        "recovery finished",
+        epoch=epoch_name(order.epoch),
+        plan=order.plan.hash,
+        ordered_by=ordered_by,
+        hint="run `dwctl cluster verify`",
+    )
     if context.meta.view.topology().shard_map.reshardings:
         yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
     warnings = [gap.detail] if gap else []

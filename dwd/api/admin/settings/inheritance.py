@@ -47,7 +47,12 @@ async def inherit_settings(context: AdminContext, offered: Iterable[SettingEdit]
         await context.meta.control(ChangeSettings(edits=certificate, by=by, reason=""), deadline=deadline)
     refused = await _change_each(context, [edit for edit in edits if edit not in certificate], by)
     for edit, reason in (await _change_each(context, refused, by)).items():  # a value may depend on a later one
-        _log.warning("a setting of the inviting region does not suit this cluster", setting=edit.key, error=reason)
+        _log.warning(
+            "a setting of the inviting region does not suit this cluster",
+            setting=edit.key,
+            error=reason,
+            hint="set it with `dwctl settings set`",
+        )
 
 
 async def _change_each(context: AdminContext, edits: Iterable[SettingEdit], by: str) -> dict[SettingEdit, str]:

@@ -81,7 +81,11 @@ class _EventStream:
                         return
                     yield b"".join(line.text for line in lines if line.bucket in buckets) or keep_alive
                     written_at = clock.monotonic()
-            _log.warning("disconnected a listener that has fallen behind; it misses events", bucket=self._bucket)
+            _log.warning(
+                "disconnected a listener that has fallen behind; it misses events",
+                bucket=self._bucket,
+                hint="narrow its filter, or use a webhook",
+            )
 
     async def _select_permitted(self, buckets: set[str]) -> set[str]:
         """Returns the buckets whose events may be sent now. Raises DwError if the stream must end."""

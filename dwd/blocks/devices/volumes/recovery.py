@@ -147,7 +147,13 @@ class _Scan:
             if use.end > size:
                 lost = self._index.drop_truncated(segment, size)
                 self._damaged += max(1, lost)
-                _log.warning("volume is missing or truncated", volume=segment, bytes=size, fragments_lost=lost)
+                _log.warning(
+                    "volume is missing or truncated",
+                    volume=segment,
+                    bytes=size,
+                    fragments_lost=lost,
+                    hint="check the device",
+                )
         volume_bytes = sizes.get(checkpoint.segment)
         self._tail = Tail(segment=checkpoint.segment, offset=0, sequence=checkpoint.sequence)
         if volume_bytes is None or checkpoint.offset > volume_bytes:
@@ -177,7 +183,7 @@ class _Scan:
             return
         if batch_count:
             self._damaged += 1
-            _log.warning("volume header is damaged", volume=segment)
+            _log.warning("volume header is damaged", volume=segment, hint="check the device")
             self._tail = Tail(segment=segment + 1, offset=0, sequence=self._tail.sequence)
         elif last:
             self._remove_unfinished_volume(segment)
@@ -199,7 +205,7 @@ class _Scan:
                 continue  # the scan was still searching for the first batch
             self._damaged += 1
             torn = last and scanned.later is None
-            _log.warning("volume is damaged", volume=segment, offset=scanned.offset, torn=torn)
+            _log.warning("volume is damaged", volume=segment, offset=scanned.offset, torn=torn, hint="check the device")
             self._collect_changes(scanned.sound)
             if torn:
                 tail = self._recover_torn_batch(file, segment, scanned)
@@ -227,7 +233,12 @@ class _Scan:
                 self._changes.update(decode_index_changes(frame, payload))
             except Corrupt as error:
                 self._damaged += 1
-                _log.warning("volume contains an unreadable fragment", offset=frame.position.offset, error=str(error))
+                _log.warning(
+                    "volume contains an unreadable fragment",
+                    offset=frame.position.offset,
+                    error=str(error),
+                    hint="check the device",
+                )
 
     def _flush(self) -> None:
         tail = self._tail

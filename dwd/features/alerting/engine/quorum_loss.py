@@ -218,7 +218,12 @@ class QuorumLossNotifier:
         if isinstance(outcome, Delivered):
             self._sending.delivered[channel] = self._clock.monotonic()
             return
-        _log.warning("failed to deliver the alert for control group quorum loss", channel=channel, error=outcome.reason)
+        _log.warning(
+            "failed to deliver the alert for control group quorum loss",
+            channel=channel,
+            error=outcome.reason,
+            hint="run `dwctl alert test`",
+        )
         attempts = self._sending.attempts[channel] = self._sending.attempts.get(channel, 0) + 1
         minimum_wait = outcome.after_seconds if isinstance(outcome, Retry) else outbox.BACKOFF_SECONDS_MAX
         self._sending.due[channel] = self._clock.monotonic() + max(

@@ -283,7 +283,12 @@ class Recorder:
                 if isinstance(error, InvalidArgument):
                     events = [self._replace_if_malformed(event) for event in events]
                 if not reported:
-                    _log.warning("events are waiting for the audit log", code=error.code, error=error.message)
+                    _log.warning(
+                        "events are waiting for the audit log",
+                        code=error.code,
+                        error=error.message,
+                        hint="see `dwctl audit status`",
+                    )
                 reported = True
                 await asyncio.sleep(RETRY_SECONDS)
             else:

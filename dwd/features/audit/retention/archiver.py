@@ -277,4 +277,10 @@ class Reconciler:
                 detail=detail,
             )
         )
-        _log.warning("the audit log has lost records that were already archived", first=first, last=last, bucket=bucket)
+        _log.warning(
+            "the audit log has lost records that were already archived",
+            first=first,
+            last=last,
+            bucket=bucket,
+            hint="run `dwctl audit verify`",
+        )

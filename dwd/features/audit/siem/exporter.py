@@ -211,7 +211,12 @@ class SiemExporter:
 
     def _record_failure(self, route: _Route, failure: str) -> None:
         if not route.cursor.failure:
-            _log.warning("a sink is not accepting events", sink=route.kept.name, reason=failure)
+            _log.warning(
+                "a sink is not accepting events",
+                sink=route.kept.name,
+                reason=failure,
+                hint="run `dwctl security siem test`",
+            )
         since_ms = route.cursor.failing_since_ms or self._clock.unix_ms()
         route.cursor = replace(route.cursor, failure=failure, failing_since_ms=since_ms)
         route.waiting_since_ms = route.waiting_since_ms or since_ms
@@ -298,7 +303,7 @@ class Outbox:
         await self._audit.record(
             AuditEvent(at_ms=now_ms, kind=Kind.SYSTEM, outcome=Outcome.FAILED, action=action, target=sink, detail=why)
         )
-        _log.warning("moved the cursor of a sink", sink=sink, reason=why)
+        _log.warning("moved the cursor of a sink", sink=sink, reason=why, hint="check the sink for gaps or repeats")
         return replace(cursor, next=to, previous=b"")
 
 

@@ -184,7 +184,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             except DwError as error:
                 if not error.retryable:
                     raise InvalidArgument(error.code, f"on {row.name}: {error.message}", hint=error.hint) from error
-                _log.warning("could not check whether a node can access a repository", peer=row.name, location=location)
+                _log.warning(
+                    "could not check whether a node can access a repository",
+                    peer=row.name,
+                    location=location,
+                    hint="see `dwctl node list`",
+                )
 
         await for_each_concurrent(
             [row for row in context.meta.view.topology().nodes if row.node != context.node], probe_node, at_once=16

@@ -143,7 +143,12 @@ class Archiver:
             blocked = is_target_unwritable(error) or (track.archiver_blocked and error.code == "backup.pruning")
         if (failure, blocked) != (track.trouble, track.archiver_blocked):
             if failure:
-                _log.warning("archiver cannot write to the repository", policy=name, reason=failure)
+                _log.warning(
+                    "archiver cannot write to the repository",
+                    policy=name,
+                    reason=failure,
+                    hint="see `dwctl backup status`",
+                )
             try:
                 if full and not track.archiver_blocked:
                     await start_prune(self._dr, policy.repo)

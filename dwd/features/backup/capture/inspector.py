@@ -132,7 +132,12 @@ def _record(dr: DrContext, name: str, inspection: Inspection) -> None:
     if last and last.problem and not inspection.problem and inspection.unix_ms < last.unix_ms <= dr.clock.unix_ms():
         return  # a slow inspection must not hide what a later one found
     if inspection.problem and not (last and last.problem == inspection.problem):
-        _log.warning("backup is not restorable from its target", policy=name, reason=inspection.problem)
+        _log.warning(
+            "backup is not restorable from its target",
+            policy=name,
+            reason=inspection.problem,
+            hint="see `dwctl backup status`",
+        )
     dr.inspections.latest[name] = inspection
 
 

@@ -226,7 +226,12 @@ async def end_archive(dr: DrContext, policy: str, archive: int, since: Stamp, re
     record = await policy_cursors(dr).find(policy)
     if record is None or not archive or record.value.archive != archive:
         return
-    _log.warning("the archive has a gap until the next backup", policy=policy, reason=reason)
+    _log.warning(
+        "the archive has a gap until the next backup",
+        policy=policy,
+        reason=reason,
+        hint="close it with `dwctl backup run`",
+    )
     gap = Gap(policy=policy, since=since, reason=reason)
     await gaps(dr, record.value.source.repo).put(f"{policy}/{zero_padded_name(since)}", gap)
     await update_cursor(dr, policy, archive, lambda old: replace(old, archive=0))

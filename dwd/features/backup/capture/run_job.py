@@ -196,7 +196,7 @@ class RunKind(JobKind):
                     await self._keep_copied_data(job, policy)
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
                     raise
-                _log.warning("backup is restarting with a new base", policy=name, reason=error.message)
+                _log.info("backup is restarting with a new base", policy=name, reason=error.message)
                 if cursor.archive and (previous := await _read_last_manifest(writer.repository, track)):
                     covered, _ = await find_archive_end(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)

@@ -29,4 +29,6 @@ async def start_prune(dr: DrContext, repo: str) -> None:
     except DwError as error:
         if error.retryable:
             raise
-        _log.warning("cannot prune a full repository", repo=repo, reason=error.message)
+        _log.warning(
+            "cannot prune a full repository", repo=repo, reason=error.message, hint="free space in the repository"
+        )

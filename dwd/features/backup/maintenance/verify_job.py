@@ -191,7 +191,12 @@ class _Verification:
             self._listed.insert(0, _describe_lost_config(self._repo, generation))
         self._damaged_file = next(reversed(scan.findings), "")
         for finding in self._listed:
-            _log.warning("repository is damaged", repo=self._repo, finding=finding)
+            _log.warning(
+                "repository is damaged",
+                repo=self._repo,
+                finding=finding,
+                hint="take a new backup, and run `dwctl backup verify`",
+            )
         if await self._is_owned(repository):
             await self._help_later_backups(repository, scan, deep=deep)
         (files, size), (spare, spare_size) = await scan.count_files(needed=True), await scan.count_files(needed=False)
@@ -274,7 +279,12 @@ class _Verification:
                 self._damaged_file = file.path
                 if file.path not in scan.findings:
                     finding = await scan.describe_damage(file, error)
-                    _log.warning("repository is damaged", repo=self._repo, finding=finding)
+                    _log.warning(
+                        "repository is damaged",
+                        repo=self._repo,
+                        finding=finding,
+                        hint="take a new backup, and run `dwctl backup verify`",
+                    )
                     findings = (*cursor.findings, finding[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
                     paths = (*cursor.damaged_files, file.path)[:NAMED_MAX]
                     cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings, damaged_files=paths)

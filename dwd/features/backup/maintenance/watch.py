@@ -57,7 +57,7 @@ class VerifyWatch:
             async for repo in repos(dr).each():
                 seen += await read_maintenance_status(dr, repo)
         for alarm in {status.alarm for status in seen} - {"", *(status.alarm for status in self._seen)}:
-            _log.warning("repository needs attention", alarm=alarm)
+            _log.warning("repository needs attention", alarm=alarm, hint="see `dwctl backup repo show`")
         self._seen = seen
         return Progress.IDLE
 

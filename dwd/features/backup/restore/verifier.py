@@ -231,7 +231,7 @@ class RestoreVerifier:
         if after.earlier:
             raise _make_mismatch_error(item, "cannot be read, and its shard rejected the repair")
         if not item.listed_as:
-            _log.warning("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
+            _log.info("repaired an unreadable version from a backup", bucket=item.bucket, key=item.slot.key)
         self._repaired += 1
         return await self._verify_data(item, item.version_lookup, after)
 

@@ -162,7 +162,10 @@ class Execution:
 
     def _report_worker_lost(self) -> DwError:
         if not self._ended:
-            _log.warning("query process exited before completing its result")
+            _log.warning(
+                "query process exited before completing its result",
+                hint="check the node's free memory, and repeat the query",
+            )
         return Failure.WORKER_LOST.error("the query process exited unexpectedly")
 
     async def _enforce_limits(self) -> None:

@@ -134,7 +134,9 @@ class WorkerPool:
         now = self._clock.monotonic()
         hangs = any(spare.line.is_idle and now - spare.ordered_at >= START_SECONDS for spare in self._spares)
         if hangs:
-            _log.warning("replacing the unresponsive process that forks query processes")
+            _log.warning(
+                "replacing the unresponsive process that forks query processes", hint="report it if it repeats"
+            )
         if self._template is not None and (hangs or not self._template.alive):
             self._stop_template()
         try:

@@ -88,7 +88,14 @@ class InjectionReporter:
             )
             self._reports[user] = _Report(act=act)
             self._audit_log.note(act)
-            _log.warning("attack detected", detector=act.code, subject=user, seen=act.detail, answer=act.after)
+            _log.warning(
+                "attack detected",
+                detector=act.code,
+                subject=user,
+                seen=act.detail,
+                answer=act.after,
+                hint="see `dwctl security events`",
+            )
             if len(self._events) < USERS_MAX:
                 self._events.setdefault(user, _build_cluster_event(act, seen))
 

@@ -224,7 +224,12 @@ class Supervisor:
         if (daemon := self._daemon) is None:
             return
         if not await daemon.stop(grace_seconds) and grace_seconds:
-            _log.warning("daemon had to be killed", release=str(daemon.slot.release), after_seconds=grace_seconds)
+            _log.warning(
+                "daemon had to be killed",
+                release=str(daemon.slot.release),
+                after_seconds=grace_seconds,
+                hint="check the disk",
+            )
         self._daemon = None
 
     def _save_activation(self, activation: ActivationRecord) -> None:

@@ -347,10 +347,16 @@ class Routes:
         try:
             peer.tunnel, peer.route = self._tunnel(node, route), route
         except OSError as error:
-            _log.warning("cannot open a tunnel", peer=hex_id(node), error=str(error))
+            _log.warning("cannot open a tunnel", peer=hex_id(node), error=str(error), hint="see `dwctl node links`")
             return
         via = "" if route.via is None else hex_id(route.via)
-        _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
+        _log.warning(
+            "the route to a node changed",
+            peer=hex_id(node),
+            via=via,
+            small_packets=route.small_packets,
+            hint="see `dwctl node links`",
+        )
         for moved in (
             node,
             *(member for member, state in self._peers.items() if node in self._list_relay_nodes(state.route)),

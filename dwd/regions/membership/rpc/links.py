@@ -111,8 +111,14 @@ class GrpcLinks:
                 listen, credential, admission, clock=clock, limits=LIMITS, identify=admission.identify
             )
         self._channels: dict[_ChannelKey, grpc.aio.Channel] = {}
-        self._closing = Tasks("links", lambda _, error: _log.warning("failed to close channel", exc_info=error))
-        self._pings = Tasks("pings", lambda _, error: _log.warning("failed to ping an endpoint", exc_info=error))
+        self._closing = Tasks(
+            "links",
+            lambda _, error: _log.warning("failed to close channel", exc_info=error, hint="report it if it repeats"),
+        )
+        self._pings = Tasks(
+            "pings",
+            lambda _, error: _log.warning("failed to ping an endpoint", exc_info=error, hint="report it if it repeats"),
+        )
         self._endpoints = EndpointSelector(clock=clock, tasks=self._pings, reconnect=self._reconnect)
         self._wanted: set[tuple[str, str]] = set()
         self.list_fallbacks: Callable[[Region], Sequence[str]] = lambda _: ()

@@ -246,7 +246,11 @@ class Watermarks:
             )
             event = RecordEvent(kind="region.old_disks", text=text, severity=Severity.WARNING)
             await self._behind.put(peer.cluster, Behind(), expected=record.revision if record else ABSENT, event=event)
-            _log.warning("this region is running on outdated disks and is catching up", region=peer.name)
+            _log.warning(
+                "this region is running on outdated disks and is catching up",
+                region=peer.name,
+                hint="see `dwctl geo status`",
+            )
         self._found_stale = True
         # What was written since the start has not been delivered, even where the clock was set back with the disks.
         delivered = min(answer.heard.delivered, stamp_from_unix_ms(self._started_unix_ms))

@@ -206,4 +206,4 @@ class RollbackWatch:
     async def _finish_catch_up(self, peer: Region, text: str, severity: Severity = Severity.INFO) -> None:
         await self._watermarks.finish_catch_up(peer, text, severity)
         self._peers[peer.number] = _PeerState()
-        _log.warning("catch-up ended", region=peer.name, why=text)
+        _log.warning("catch-up ended", region=peer.name, why=text, hint="run `dwctl geo verify`")

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import ast
 import io
 import json
 import logging
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 import structlog
 
+import dwd
 from dwd.api.rest import telemetry as rest
 from dwd.api.s3 import telemetry as s3
 from dwd.base.redaction import REDACTED
@@ -267,3 +270,17 @@ def test_text_form_escapes_a_quoted_field_once() -> None:
     logs.configure(stream=(stream := Terminal()))
     structlog.get_logger("dwd.test").error("failed", key="a b\x1b\r\n")
     assert r"'a b\x1b\r\n'" in stream.getvalue()
+
+
+def test_every_warning_says_what_to_do() -> None:
+    """An event that needs no action is logged as info."""
+    sources = {path: path.read_text() for path in Path(dwd.__file__).parent.rglob("*.py")}
+    without_hint = [
+        f"{path}:{call.lineno}"
+        for path, source in sources.items()
+        for call in (ast.walk(ast.parse(source)) if ".warning(" in source else ())
+        if isinstance(call, ast.Call)
+        and getattr(call.func, "attr", "") == "warning"
+        and not any(keyword.arg == "hint" for keyword in call.keywords)
+    ]
+    assert without_hint == []

@@ -79,7 +79,11 @@ class SupervisorServicer(wire.SupervisorServicer):
         release = Release.parse(request.release)
         _log.info("release switch requested", release=str(release), by=str(peer_of(context)))
         if 0 < request.expires_unix_ms <= self._clock.unix_ms():
-            _log.warning("expired switch request refused", release=str(release))
+            _log.warning(
+                "expired switch request refused",
+                release=str(release),
+                hint="compare the nodes' clocks, and see `dwctl upgrade status`",
+            )
             raise Busy("slot.request_expired", f"the request to switch to {release} has expired", hint="try again")
         self._supervisor.switch(release)
         return pb.SwitchReply()
