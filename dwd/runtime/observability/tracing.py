@@ -12,9 +12,10 @@ Invariants:
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
+from functools import lru_cache
 from typing import Any, NamedTuple, Self
 
 from dwd.base.clock import Clock
@@ -164,7 +165,10 @@ def encode_duration_span(name: str, microseconds: int, **attributes: Attribute) 
 
 def sum_steps(root: Span) -> dict[str, int]:
     """Returns the microseconds that a request spent in each kind of step. Concurrent steps of one kind count once."""
-    steps = _list_steps(root.children, root.trace.clock.monotonic())
+    return _sum_by_name(_list_steps(root.children, root.trace.clock.monotonic()))
+
+
+def _sum_by_name(steps: list[_Step]) -> dict[str, int]:
     sums: dict[str, int] = {}
     counted_until: dict[str, float] = {}
     for began, ended, name in sorted(steps):
@@ -179,18 +183,25 @@ def _list_steps(children: Iterable[Span | Returned], now: float, origin: float =
     steps: list[_Step] = []
     for child in children:
         if isinstance(child, Returned):
-            steps += () if child.node else _list_packed_steps(json.loads(child.encoded)[5], origin)
+            sums = {} if child.node else _sum_returned_steps(child.encoded)
+            steps += [(origin, origin + microseconds / 1e6, name) for name, microseconds in sums.items()]
         else:
             inner = _list_steps(child.children, now, child.began) if child.name.startswith(_WRAPPERS) else ()
             steps += inner or [(child.began, child.ended or now, child.name)]
     return steps
 
 
-def _list_packed_steps(children: list[Any], origin: float) -> list[_Step]:
+@lru_cache(maxsize=16)
+def _sum_returned_steps(encoded: bytes) -> Mapping[str, int]:
+    """Sums the steps of another process. It is cached, because all requests of a batch share them."""
+    return _sum_by_name(_list_packed_steps(json.loads(encoded)[5]))
+
+
+def _list_packed_steps(children: list[Any]) -> list[_Step]:
     steps: list[_Step] = []
     for name, start, end, _, _, below in (child for child in children if isinstance(child[0], str)):
-        inner = _list_packed_steps(below, origin) if name.startswith(_WRAPPERS) else ()
-        steps += inner or [(origin + start / 1e6, origin + end / 1e6, name)]
+        inner = _list_packed_steps(below) if name.startswith(_WRAPPERS) else ()
+        steps += inner or [(start / 1e6, end / 1e6, name)]
     return steps
 
 
