@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
+from functools import lru_cache
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -31,6 +32,8 @@ _PARTS = (
 """The column and the field of each count, and then those of its size."""
 _SUMMED = (*(name for _, count, _, size in _PARTS for name in (count, size)), "markers")
 Entry = dict[str, Any]
+_format_size = lru_cache(format_bytes)
+"""Most cells of a long table are 0."""
 
 
 def du(
@@ -133,10 +136,10 @@ def _print(sink: Output, kind: str, entries: list[Entry], period: dict[str, int]
 
 
 def _format_row(entry: Entry) -> list[str]:
-    cells = [entry["name"], format_bytes(entry["total_bytes"])]
+    cells = [entry["name"], _format_size(entry["total_bytes"])]
     if "growth_bytes" in entry:
         growth = entry["growth_bytes"]
         cells.append("unknown" if growth is None else ("-" if growth < 0 else "+") + format_bytes(abs(growth)))
     for _, count, _, size in _PARTS:
-        cells += (f"{entry[count]:,}", format_bytes(entry[size]))
-    return [*cells, format_bytes(entry["disk_bytes"])]
+        cells += (f"{entry[count]:,}", _format_size(entry[size]))
+    return [*cells, _format_size(entry["disk_bytes"])]
