@@ -50,8 +50,14 @@ class RejectionLog:
             return
         self._next_log_at[reason] = now + LOG_SECONDS
         self._unlogged[reason] = 0
-        _log.info(
-            "messages rejected", reason=reason, count=unlogged, group=group, source=source, from_node=hex_id(node)
+        _log.warning(
+            "messages rejected",
+            reason=reason,
+            count=unlogged,
+            group=group,
+            source=source,
+            from_node=hex_id(node),
+            hint="if it lasts after members have changed, see `dwctl raft status`",
         )
 
 
