@@ -15,10 +15,11 @@ from enum import Flag, auto
 from dwd.api.admin.context import AdminContext
 from dwd.api.iam.access import require_grant
 from dwd.api.iam.handler import IamApi
-from dwd.api.iam.minio import key_routes, policy_routes, store_routes, trace_route, user_routes
+from dwd.api.iam.minio import key_routes, policy_routes, store_routes, user_routes
 from dwd.api.iam.minio.admin_call import AdminCall
 from dwd.api.iam.minio.encryption import BodyCipher
 from dwd.api.iam.minio.metrics import MinioMetrics
+from dwd.api.iam.minio.rpc import trace_route
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.minio.endpoints import unsupported_call_error
 from dwd.api.s3.sts.dispatch import IAM_BODY_BYTES_MAX

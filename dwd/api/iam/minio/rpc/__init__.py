@@ -1,0 +1,1 @@
+"""The admin calls of MinIO that translate messages of the admin API."""
