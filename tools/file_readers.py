@@ -28,7 +28,7 @@ ALLOWED = {
         dwd/features/upgrade/slots/release_directory.py:hold_flock
         dwd/features/upgrade/slots/release_directory.py:read_origin
         dwd/net/pki/identity.py dwd/node/data_dir/starts.py dwd/node/setup/initialise.py
-        dwd/node/blocks/known_devices.py dwd/node/blocks/device_inspection.py:_find_inner_path dwd/node/later_changes/
+        dwd/node/blocks/known_devices.py dwd/node/blocks/device_inspection.py:_find_mount dwd/node/later_changes/
         dwd/node/metadata_copy/key_shares.py:write_shares
         dwd/node/setup/join.py dwd/node/setup/pod.py dwd/node/setup/quickstart.py dwd/raft/snapshots/ dwd/testing/
     """,

@@ -59,11 +59,9 @@ def _restore_copy(
         from dwd.base.ids import hex_id
         from dwd.base.units import format_instant
         from dwd.net.pki.identity import SEALING_FILE
-        from dwd.node.config.added_devices import find_added_devices
         from dwd.node.config.load import load
         from dwd.node.metadata_copy import restore
         from dwd.runtime.clock import SystemClock, SystemRng
-        from dwd.runtime.config.sections import Device
         from dwd.runtime.observability import logs
         from dwd.runtime.os_files import OsFiles
 
@@ -73,10 +71,7 @@ def _restore_copy(
             message, hint = "devices are named only to restore the settings file", "pass --config with its former path"
             raise InvalidArgument("metadata_copy.options", message, hint=hint)
         restore.restore_settings(config, devices, key, OsFiles())
-    settings = load(config, os.environ)
-    listed = {device.path for device in settings.devices}
-    if added := [Device(path=path) for path in find_added_devices(devices) if path not in listed]:
-        settings = settings.model_copy(update={"device": (*settings.devices, *added)})
+    settings = restore.include_added_devices(load(config, os.environ), devices)
     result = restore.restore_metadata(
         settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force, require_mirror=require_mirror
     )

@@ -56,6 +56,7 @@ from dwd.node.metadata_copy.rebuild import Rebuilder
 from dwd.node.metadata_copy.replaced_disks import find_replaced_devices, list_devices_on_data_disk, require_replaced
 from dwd.node.metadata_copy.search import MIRROR_REQUIRED, RESTORING, ask_devices, find_manifests, lacks_newer_nodes
 from dwd.runtime.config.paths import LAST_SETTINGS, Paths
+from dwd.runtime.config.sections import Device
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
 from dwd.runtime.system_errors import translate_os_error
@@ -167,6 +168,12 @@ def restore_settings(config: Path, devices: Sequence[Path], key_file: Path | Non
     elif not _has_same_settings(files.read(config), content):
         hint = "to use that file, leave out the devices; to restore the former one, move it aside"
         raise Conflict("metadata_copy.not_lost", f"{config} exists", hint=hint)
+
+
+def include_added_devices(settings: Settings, devices: Sequence[Path]) -> Settings:
+    """Returns the settings with the disks of `dwctl device add`, as these devices list them."""
+    added = [Device(path=path) for path in find_added_devices(devices) if path not in _list_devices(settings)]
+    return settings.model_copy(update={"device": (*settings.devices, *added)}) if added else settings
 
 
 def _has_same_settings(present: bytes, copied: bytes) -> bool:
