@@ -11,10 +11,10 @@ from dwd.base.ids import DeviceId, hex_id, parse_hex_id
 from dwd.features.context import FeatureContext
 from dwd.node.blocks.device_adder import DeviceAdder
 from dwd.node.blocks.device_monitor import DeviceMonitor
+from dwd.node.config.check import check
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load
 from dwd.node.context import NodeContext, Restart
-from dwd.node.setup.check import find_config_faults
 from dwd.pb.admin.v1 import admin_pb2, devices_pb2
 
 
@@ -45,6 +45,7 @@ class NodeOrdersServicer:
     def _require_valid_settings(self) -> None:
         """Raises DwError if the daemon would not start again. A device that it lacks does not keep it from that."""
         context, config = self._context, self._context.get(Restart).config
-        faults = find_config_faults(load(config, os.environ), context.files, clock=context.clock)
+        own_ports = {address.port for address in context.get(NodeContext).settings.listen_addresses.values()}
+        faults = check(load(config, os.environ), clock=context.clock, own_ports=own_ports)
         if faults := [fault for fault in faults if not fault.path.startswith("device[")]:
             raise build_config_error(config, faults)
