@@ -13,7 +13,7 @@ import subprocess
 import sys
 import termios
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,14 +34,16 @@ class Typed:
 class Shell:
     """One bash, so variables, functions and background jobs last from one command to the next."""
 
-    def __init__(self, folder: Path, environment: Mapping[str, str], *, columns: int = 120) -> None:
+    def __init__(
+        self, folder: Path, environment: Mapping[str, str], *, columns: int = 120, launcher: Sequence[str] = ()
+    ) -> None:
         self._terminal, inside = os.openpty()
         termios.tcsetwinsize(inside, (50, columns))
         script, self._commands = os.pipe()
         path = os.pathsep.join((str(Path(sys.executable).parent), os.environ["PATH"]))
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(("AWS_", "COLUMNS"))}
         self._bash = subprocess.Popen(
-            ["bash", "-o", "pipefail", f"/dev/fd/{script}"],
+            [*launcher, "bash", "-o", "pipefail", f"/dev/fd/{script}"],
             cwd=folder,
             env={**inherited, "PATH": path, "TERM": "dumb", "DWCTL_CLUSTER": "", **environment},
             stdin=inside,

@@ -91,7 +91,8 @@ def parse_reachable_address(text: str, default_port: int) -> Address:
     has_port = ":" in text.rpartition("]")[2]
     try:
         address = Address.parse(text if has_port else f"{text}:{default_port}")
-        problem = "only this machine can reach it" if address.is_loopback or address.is_wildcard else ""
+        is_local = address.is_loopback or address.is_wildcard or not address.port
+        problem = "other machines cannot connect to it" if is_local else ""
     except ValueError as error:
         problem = str(error)
     if problem:
