@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import shlex
+import time
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -13,7 +15,7 @@ from dwctl.jobs import ForceLastJobFlags, JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document, cluster_status
 from dwctl.tables import Column, format_utc, table
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, format_duration, natural_sort_key
@@ -25,6 +27,7 @@ app = typer.Typer(no_args_is_help=True)
 app.add_typer(node_maintenance.app)
 
 GROUPS_NAMED_MAX = 12
+RESTART_SECONDS, POLL_SECONDS = 180.0, 0.5
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="Node name or ID.")]
 MinutesOption = Annotated[int, typer.Option(min=1, max=1_440, help="Minutes until the token expires.")]
 
@@ -154,6 +157,30 @@ def join_token(
         f"valid for one node until {format_utc(reply.expires_unix_ms)}\nnext, on the new node: dwd join TOKEN "
         "--config FILE, then dwd run --config FILE"
     )
+
+
+@app.command("open", epilog="Example: dwctl node open 10.0.0.1")
+def open_(
+    client: Client,
+    sink: Output,
+    address: Annotated[str, typer.Argument(help="The name or address at which other machines reach this one.")],
+) -> None:
+    """Let other nodes and regions reach a store of one node. The node restarts."""
+    began = time.monotonic()
+    reply = client.change(client.stub.OpenNode, client.pb.OpenNodeRequest(address=address))
+    while reply.restarts and not _has_restarted(client, reply.address, began):
+        if time.monotonic() - began > RESTART_SECONDS:
+            raise Unavailable("node.not_back", "the node has not returned from its restart", hint="read its log")
+        time.sleep(POLL_SECONDS)
+    text = f"other machines reach this node at {reply.address}; they need the ports {', '.join(map(str, reply.ports))}"
+    sink.print_result(as_document(reply), f"{text}\nnext: dwctl node invite DIR")
+
+
+def _has_restarted(client: Client, address: str, since: float) -> bool:
+    with suppress(Unavailable):
+        nodes = cluster_status(client).nodes
+        return any(node.grpc == address and 0 < node.uptime_seconds < time.monotonic() - since for node in nodes)
+    return False
 
 
 @app.command(epilog="Example: dwctl node invite /srv/disk1 /srv/disk2")

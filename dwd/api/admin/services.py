@@ -31,11 +31,12 @@ BUILT_IN_SERVICES = (
         proto="admin",
         build="dwd.api.admin.rpc.servicer:AdminServicer",
         builds=dict.fromkeys(("ClusterStatus", "NodeStatus"), "dwd.api.admin.rpc.status:StatusServicer")
-        | {"RestartDaemon": _NODE_ORDERS},
+        | dict.fromkeys(("OpenNode", "RestartDaemon"), _NODE_ORDERS),
         access={
             "ClusterStatus": STATUS_OR_NODE,
             "NodeStatus": STATUS_OR_NODE,
             "CreateJoinToken": ADMIN,
+            "OpenNode": ADMIN,
             "Join": Access(joiners=True, effect=Effect.ADMIN),
             "RestartDaemon": NODES_ONLY,
             "ListWorkers": STATUS_OR_NODE,

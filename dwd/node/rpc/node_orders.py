@@ -7,11 +7,13 @@ import os
 from pathlib import Path
 
 from dwd.api.admin.rpc.base import Context
+from dwd.base.errors import Conflict
 from dwd.base.ids import DeviceId, hex_id, parse_hex_id
 from dwd.features.context import FeatureContext
 from dwd.node.blocks.device_adder import DeviceAdder
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.config.check import check
+from dwd.node.config.drafts import change_config, list_open_values, parse_reachable_address
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load
 from dwd.node.context import NodeContext, Restart
@@ -41,6 +43,20 @@ class NodeOrdersServicer:
         if request.run == self._run:
             self._context.get(Restart).begin()
         return admin_pb2.RestartDaemonReply(run=self._run)
+
+    async def OpenNode(self, request: admin_pb2.OpenNodeRequest, _: Context) -> admin_pb2.OpenNodeReply:
+        settings, restart = self._context.get(NodeContext).settings, self._context.get(Restart)
+        if values := list_open_values(settings, parse_reachable_address(request.address, settings.listen.grpc.port)):
+            if self._context.meta.view.topology().nodes[1:]:
+                hint = "change [listen] in the node's dwd.toml, and run `dwctl node restart NODE`"
+                raise Conflict("node.not_alone", "the store already has several nodes", hint=hint)
+            await asyncio.to_thread(self._require_valid_settings)
+            own_ports = [address.port for address in settings.listen_addresses.values()]
+            settings = await asyncio.to_thread(change_config, restart.config, values, os.environ, own_ports)
+            restart.begin()
+        listeners = map(settings.listen_addresses.get, ("rpc.bulk_port", "listen.regions"))
+        ports = [address.port for address in (settings.advertise, *listeners) if address]
+        return admin_pb2.OpenNodeReply(address=str(settings.advertise), ports=ports, restarts=bool(values))
 
     def _require_valid_settings(self) -> None:
         """Raises DwError if the daemon would not start again. A device that it lacks does not keep it from that."""

@@ -1030,6 +1030,10 @@ class AdminMethods(ABC):
         'Opens an incident. Errors: InvalidArgument, NotFound (alert), AlreadyExists, Conflict.\n\ntitle: The title. Empty means the title of the first alert.\n\nalerts: Alert IDs such as "a12", or rule names.\n\nseverity: The severity. If empty, it is derived from the alerts, or is "medium" if there are none.\n\nowner: The owner of the incident. Empty means the caller.\n\nbegan_unix_ms: When the incident started. 0 means when the alerts started, or now if there are none.'
         return self._call('incidents', 'Incidents', 'OpenIncident', {'title': title, 'alerts': alerts, 'severity': severity, 'owner': owner, 'note': note, 'began_unix_ms': began_unix_ms}, changing=True)
 
+    def open_node(self, *, address: str | None = None) -> admin_pb2.OpenNodeReply:
+        "Lets other nodes and regions reach a store of one node. It changes the node's settings file, and restarts it.\n\naddress: HOST or HOST:PORT, at which other machines reach the node's gRPC port."
+        return self._call('admin', 'Admin', 'OpenNode', {'address': address}, changing=True)
+
     def open_upload(self, *, bucket: str | None = None, key: str | None = None, content_type: str | None = None) -> bulk_pb2.OpenUploadReply:
         'Starts a multipart upload, or resumes one that this method started earlier for the same key.'
         return self._call('bulk', 'Bulk', 'OpenUpload', {'bucket': bucket, 'key': key, 'content_type': content_type}, changing=True)

@@ -24,6 +24,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "CreateIamGroup": {"name": "analysts", "users": ["ann"], "policies": ["readonly"]},
     "CreateIamRole": {"name": "etl", "policies": ["readwrite"], "users": ["ann"]},
     "CreateJoinToken": {"minutes": 60},
+    "OpenNode": {"address": "10.0.0.1"},
     "CreateNamedKey": {"name": "payroll"},
     "CreateToken": {"name": "camera", "role": "writer", "scopes": [{"bucket": "photos", "prefix": "in/"}], "days": 30},
     "CreateUser": {"name": "ann", "admin": False},

@@ -50,6 +50,11 @@ class AdminStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenReply.FromString,
                 _registered_method=True)
+        self.OpenNode = channel.unary_unary(
+                '/dwd.admin.v1.Admin/OpenNode',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeReply.FromString,
+                _registered_method=True)
         self.Join = channel.unary_unary(
                 '/dwd.admin.v1.Admin/Join',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.JoinRequest.SerializeToString,
@@ -191,6 +196,13 @@ class AdminServicer:
 
     def CreateJoinToken(self, request, context):
         """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def OpenNode(self, request, context):
+        """Lets other nodes and regions reach a store of one node. It changes the node's settings file, and restarts it.
+        """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
@@ -363,6 +375,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.CreateJoinToken,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenReply.SerializeToString,
+            ),
+            'OpenNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.OpenNode,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeReply.SerializeToString,
             ),
             'Join': grpc.unary_unary_rpc_method_handler(
                     servicer.Join,
@@ -567,6 +584,33 @@ class Admin:
             '/dwd.admin.v1.Admin/CreateJoinToken',
             dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.CreateJoinTokenReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def OpenNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/OpenNode',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.OpenNodeReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,8 @@ class AdminStub:
     NodeStatus: _grpc.UnaryUnaryMultiCallable[_admin_pb2.NodeStatusRequest, _admin_pb2.NodeStatusReply]
     """Returns the local status of this node. Nodes call this method on each other."""
     CreateJoinToken: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateJoinTokenRequest, _admin_pb2.CreateJoinTokenReply]
+    OpenNode: _grpc.UnaryUnaryMultiCallable[_admin_pb2.OpenNodeRequest, _admin_pb2.OpenNodeReply]
+    """Lets other nodes and regions reach a store of one node. It changes the node's settings file, and restarts it."""
     Join: _grpc.UnaryUnaryMultiCallable[_admin_pb2.JoinRequest, _admin_pb2.JoinReply]
     """Adds a node to the cluster. This is the only method that the certificate in a join token can call."""
     RestartDaemon: _grpc.UnaryUnaryMultiCallable[_admin_pb2.RestartDaemonRequest, _admin_pb2.RestartDaemonReply]
@@ -81,6 +83,8 @@ class AdminAsyncStub(AdminStub):
     NodeStatus: _aio.UnaryUnaryMultiCallable[_admin_pb2.NodeStatusRequest, _admin_pb2.NodeStatusReply]  # type: ignore[assignment]
     """Returns the local status of this node. Nodes call this method on each other."""
     CreateJoinToken: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateJoinTokenRequest, _admin_pb2.CreateJoinTokenReply]  # type: ignore[assignment]
+    OpenNode: _aio.UnaryUnaryMultiCallable[_admin_pb2.OpenNodeRequest, _admin_pb2.OpenNodeReply]  # type: ignore[assignment]
+    """Lets other nodes and regions reach a store of one node. It changes the node's settings file, and restarts it."""
     Join: _aio.UnaryUnaryMultiCallable[_admin_pb2.JoinRequest, _admin_pb2.JoinReply]  # type: ignore[assignment]
     """Adds a node to the cluster. This is the only method that the certificate in a join token can call."""
     RestartDaemon: _aio.UnaryUnaryMultiCallable[_admin_pb2.RestartDaemonRequest, _admin_pb2.RestartDaemonReply]  # type: ignore[assignment]
@@ -138,6 +142,14 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         request: _admin_pb2.CreateJoinTokenRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.CreateJoinTokenReply, _abc.Awaitable[_admin_pb2.CreateJoinTokenReply]]: ...
+
+    @_abc_1.abstractmethod
+    def OpenNode(
+        self,
+        request: _admin_pb2.OpenNodeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.OpenNodeReply, _abc.Awaitable[_admin_pb2.OpenNodeReply]]:
+        """Lets other nodes and regions reach a store of one node. It changes the node's settings file, and restarts it."""
 
     @_abc_1.abstractmethod
     def Join(
