@@ -42,6 +42,7 @@ The period of the trash also depends on frameworks, so `dwd.features.approvals.t
 _METHODS = _split_names("""
 AccessReviews/AttestAccess AccessReviews/CancelAccessReview AccessReviews/ExpireAccess AccessReviews/OpenAccessReview
 Admin/CreateAccessKey Admin/CreateBucket Admin/CreateUser Admin/DeleteAccessKey Admin/DeleteBucket Admin/DeleteObject
+Admin/OpenNode
 Admin/DeleteUser Admin/PutObject Admin/SetAccessKey Admin/SetBucketOwner Admin/SetUser AlertChannels/TestAlertChannels
 Alerts/AcknowledgeAlerts Alerts/EndSilence Alerts/ResolveAlerts Alerts/RetryDeliveries Approvals/CancelApproval
 Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Backups/FlushBackupPolicy

@@ -16,7 +16,6 @@ from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.view import ControlView
 from dwd.objects.settings import MINIO_COMPATIBLE
 
-_REGIONAL = frozenset({"s3.public_url"})
 _log = structlog.get_logger("dwd.regions")
 
 
@@ -24,10 +23,11 @@ def list_inherited_settings(
     view: ControlView, list_own: Callable[[], Iterable[NodeSetting]]
 ) -> tuple[SettingEdit, ...]:
     """Returns the cluster's values that suit another cluster, and this node's own that clients notice."""
-    names = (name for name, setting in CATALOGUE.items() if setting.portable and name not in _REGIONAL)
-    stored = {name: text for name in names if (text := view.topology().setting(name))}
     own = {row.name: row.cluster_text for row in list_own() if row.is_noticed and row.is_own}
-    return tuple(SettingEdit(key=key, value=text) for key, text in {MINIO_COMPATIBLE.name: "", **own, **stored}.items())
+    texts = {name: view.topology().setting(name) or own.get(name, "") for name in CATALOGUE if CATALOGUE[name].portable}
+    return tuple(
+        SettingEdit(key=name, value=text) for name, text in texts.items() if text or name == MINIO_COMPATIBLE.name
+    )
 
 
 async def inherit_settings(context: AdminContext, offered: Iterable[SettingEdit], *, by: str) -> None:
