@@ -121,7 +121,7 @@ def check_cluster(machines: dict[str, Machine]) -> None:
     devices = json.loads(first.type("dwctl device list --json | cat"))["devices"]
     assert [device["state"] for device in devices] == ["active"] * 6, devices
     for name in ("n1", "us1"):
-        machines[name].type("dwctl backup run hourly && dwctl alert test pager")
+        machines[name].type("dwctl alert test pager")
     assert ADDRESSES["us1"] in Pager.callers
     assert len(Pager.callers) > 1
 

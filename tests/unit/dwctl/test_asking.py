@@ -91,7 +91,7 @@ ADD_OR_TUNE = """
     dev link cut; dev link delay; dev link heal; dev link one-way; dev link rate;
     failover auto; geo bandwidth; geo consistency; geo sync; region invite; region resume; region set; region undrain;
     heal retry; job pause; job resume; key create; key enable; keyring create; keyring defaults; keyring enable;
-    layout auto; layout drop; node invite; node join-token; object put; object share; object unshare;
+    layout auto; layout drop; node invite; node join-token; node open; object put; object share; object unshare;
     operator add; operator renew; raft compact;
     bucket survive; node maintenance off; node maintenance on;
     runbook answer; runbook test;

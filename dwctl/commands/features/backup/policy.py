@@ -72,6 +72,7 @@ def set_(
     keep_yearly: Periods = None,
     keep_point_in_time: Days = None,
     archive_interval: Interval = None,
+    run_now: Annotated[bool, typer.Option("--run", help="Then run a backup, and wait for it.")] = False,
 ) -> None:
     """Create or update a backup policy.
 
@@ -100,6 +101,11 @@ def set_(
     )
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
     policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
+    if run_now:
+        job = follow_job(client, sink, start_job(client, sink, "backup.run", {"policy": name}, wait=True))
+        if job.state != "done":
+            print_job_result(job, sink)
+        (policy,) = _fetch_policies(client, name).policies
     sink.print_result(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
