@@ -100,6 +100,7 @@ class Line:
 
 INSTEAD = (
     Line("bucket resolve j142 --keep target", MIRROR),
+    Line("node open 10.0.0.1", {"OpenNodeReply.restarts": False}),
     Line("export", {"ExportClusterFileReply.content": "{}"}),
     Line("diff --filename cluster.yaml", CHANGES),
     Line("apply --filename cluster.yaml", CHANGES),
