@@ -2,12 +2,33 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-_reserved: dict[object, socket.socket] = {}
+_KEPT = "_DWD_KEPT_SOCKET"
+"""The variable in which a process passes the descriptor of a listening socket to the program that replaces it."""
+
+
+def _adopt_kept_socket() -> dict[object, socket.socket]:
+    process, _, descriptor = os.environ.pop(_KEPT, "").partition(" ")
+    if process != str(os.getpid()):  # a child has only the variable
+        return {}
+    sock = socket.socket(fileno=int(descriptor))
+    sock.set_inheritable(False)
+    return {sock.getsockname(): sock}
+
+
+_reserved = _adopt_kept_socket()
 """The listening sockets that nobody has taken yet, by their socket addresses."""
+
+
+def keep_port(sock: socket.socket) -> None:
+    """Keeps a listening socket open until this process has run its command again, and reserves it there."""
+    descriptor = os.dup(sock.fileno())
+    os.set_inheritable(descriptor, True)
+    os.environ[_KEPT] = f"{os.getpid()} {descriptor}"
 
 
 @contextmanager

@@ -91,14 +91,13 @@ def parse_reachable_address(text: str, default_port: int) -> Address:
     has_port = ":" in text.rpartition("]")[2]
     try:
         address = Address.parse(text if has_port else f"{text}:{default_port}")
-        is_local = address.is_loopback or address.is_wildcard or not address.port
-        problem = "other machines cannot connect to it" if is_local else ""
+        if not (address.is_loopback or address.is_wildcard or address.port == 0):
+            return address
+        problem = "other machines cannot connect to it"
     except ValueError as error:
         problem = str(error)
-    if problem:
-        hint = "give the name or address at which other machines reach this one, like 10.0.0.1"
-        raise InvalidArgument("node.address", f"cannot use {text[:80]!r}: {problem}", hint=hint)
-    return address
+    hint = "give the name or address at which other machines reach this one, like 10.0.0.1"
+    raise InvalidArgument("node.address", f"cannot use {text[:80]!r}: {problem}", hint=hint)
 
 
 def _find_own_host(peer: Address) -> str:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 from pathlib import Path
 
 from dwd.api.admin.rpc.base import Context
 from dwd.base.errors import Conflict
 from dwd.base.ids import DeviceId, hex_id, parse_hex_id
 from dwd.features.context import FeatureContext
+from dwd.net.http.reserved_port import keep_port
 from dwd.node.blocks.device_adder import DeviceAdder
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.config.check import check
@@ -51,8 +53,10 @@ class NodeOrdersServicer:
                 hint = "change [listen] in the node's dwd.toml, and run `dwctl node restart NODE`"
                 raise Conflict("node.not_alone", "the store already has several nodes", hint=hint)
             await asyncio.to_thread(self._require_valid_settings)
-            own_ports = [address.port for address in settings.listen_addresses.values()]
+            s3, own_ports = settings.listen.s3, [address.port for address in settings.listen_addresses.values()]
             settings = await asyncio.to_thread(change_config, restart.config, values, os.environ, own_ports)
+            if settings.listen.s3 == s3:  # no other node serves the clients, so they wait instead of being refused
+                keep_port(self._context.get(socket.socket))
             restart.begin()
         listeners = map(settings.listen_addresses.get, ("rpc.bulk_port", "listen.regions"))
         ports = [address.port for address in (settings.advertise, *listeners) if address]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
@@ -48,7 +49,7 @@ from dwd.objects.notifications.live_feed import LiveFeed
 from dwd.objects.prepared_hooks import skip_idle_hooks
 from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
-from dwd.runtime.observability.health import Check, Health
+from dwd.runtime.observability.health import Check
 
 
 @frozen
@@ -113,7 +114,7 @@ class Listeners:
             for listener in await LISTENERS.load_active(context):
                 await stack.enter_async_context(listener(context))
             stack.push_async_callback(lambda: s3.stop(shutdown.seconds_left()))
-            s3_port = await _start_s3(background, s3, options, worker_pool, context.health, stack)
+            s3_port = await _start_s3(background, s3, options, worker_pool, context, stack)
             addresses = context.components[NodeAddresses] = NodeAddresses(
                 grpc=_format_address(settings.advertise, grpc_port if settings.listen.advertise is None else 0),
                 s3=_format_address(settings.listen.s3, s3_port),
@@ -155,16 +156,17 @@ async def _start_s3(
     s3: S3Server,
     options: GatewayOptions,
     worker_pool: WorkerPool,
-    health: Health,
+    context: FeatureContext,
     stack: AsyncExitStack,
 ) -> int:
     """Serves S3 from the daemon or its gateway workers until `stack` unwinds. Returns the port."""
     node_context = background.node_context
     workers = node_context.settings.gateway.workers
     sockets = await open_s3_sockets(options, copies=workers or 1)
+    context.components[socket.socket] = sockets[0]
     background.metadata.client.freshness.start_grace_period()
     if workers:
-        health.add_startup_check("gateway workers", worker_pool.why_not_started)
+        context.health.add_startup_check("gateway workers", worker_pool.why_not_started)
         fragments = FragmentServer(background.storage.fragments, node_context.clock)
         handler = WorkerRpcHandler(
             background.network,
