@@ -60,11 +60,11 @@ class Traffic:
         for number, size in enumerate(itertools.cycle(SIZES)):
             if self._stopping.wait(PAUSE_SECONDS):
                 return
-            key = f"object-{number}"
+            key, s3 = f"object-{number}", self._s3  # the other region may not have it yet
             try:
-                self._s3.put_object(Bucket="app", Key=key, Body=content(key, size))
+                s3.put_object(Bucket="app", Key=key, Body=content(key, size))
                 self.objects[key] = size
-                if self._s3.get_object(Bucket="app", Key=key)["Body"].read() != content(key, size):
+                if s3.get_object(Bucket="app", Key=key)["Body"].read() != content(key, size):
                     self.failures.append(f"{key} came back with other bytes")
             except (BotoCoreError, ClientError) as error:
                 self.failures.append(f"{key}: {error}")
