@@ -102,10 +102,7 @@ def set_(
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
     policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
     if run_now:
-        job = follow_job(client, sink, start_job(client, sink, "backup.run", {"policy": name}, wait=True))
-        if job.state != "done":
-            print_job_result(job, sink)
-        (policy,) = _fetch_policies(client, name).policies
+        policy = _take_backup(client, sink, name)
     sink.print_result(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
@@ -194,6 +191,14 @@ def status(
         sink.note(f"ALARM: {text}")
     if check and (alarms or not rows):
         raise typer.Exit(Exit.FAILED)
+
+
+def _take_backup(client: Client, sink: Output, name: str) -> BackupPolicyInfo:
+    """Runs a backup, and returns its policy. Exits if the job fails."""
+    job = follow_job(client, sink, start_job(client, sink, "backup.run", {"policy": name}, wait=True))
+    if job.state != "done":
+        print_job_result(job, sink)
+    return _fetch_policies(client, name).policies[0]
 
 
 def _fetch_policies(client: Client, name: str, *, inspect: bool = False) -> ListBackupPoliciesReply:
