@@ -61,7 +61,9 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
             raise InvalidArgument("usage.after", "`after` is invalid", hint="pass the last `next_after`") from None
         query = SumFolders(bucket=bucket, prefix=request.prefix, first=first, end=prefix_end(start))
         page = await next_folder_page(self._meta, query, deadline=self._context.deadline())
-        return pb.UsagePage(entries=[asdict(folder) for folder in page.folders], next_after=page.next.hex())
+        return pb.UsagePage(
+            entries=[pb.SpaceUsage(**asdict(folder)) for folder in page.folders], next_after=page.next.hex()
+        )
 
     def _find_bucket(self, name: str, scope: Sequence[str] = ()) -> BucketRow:
         if (row := self._meta.view.bucket(name)) is None or not is_bucket_in_scope(scope, name):

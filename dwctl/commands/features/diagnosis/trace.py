@@ -39,7 +39,7 @@ def trace(
 ) -> None:
     """Print S3 and REST requests as they end, with where their time went and why they were refused."""
     status_min, status_max = _parse_status(status)
-    slow_us = int(min(parse_exact_seconds(slower_than or "0s"), DAY_SECONDS) * 10**6)
+    slow_us = int(min(float(parse_exact_seconds(slower_than or "0s")), DAY_SECONDS) * 10**6)
     seconds = float(parse_exact_seconds(duration)) if duration else math.inf
 
     def build_request(client: Client) -> FeedRequest:

@@ -53,7 +53,7 @@ def _read_request(query: Mapping[str, str]) -> pb.FeedRequest:
         message = "only S3 calls can be traced, and only by their whole duration"
         raise InvalidArgument("s3.invalid_argument", message, hint="omit --call and --response-ttfb")
     threshold = query.get("threshold", "0s")
-    seconds = 0 if threshold.endswith(("µs", "ns")) else min(parse_exact_seconds(threshold), DAY_SECONDS)
+    seconds = 0 if threshold.endswith(("µs", "ns")) else min(float(parse_exact_seconds(threshold)), DAY_SECONDS)
     wanted = pb.RequestFilter(status_min=400 if query.get("err") == "true" else 0, duration_us_min=int(seconds * 10**6))
     return pb.FeedRequest(filter=pb.FeedFilter(requests=wanted))
 
