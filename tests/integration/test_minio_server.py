@@ -6,55 +6,21 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
-from typing import Any
 
-import boto3
 import jwt
 import pytest
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
 from tests.console.visitor import Visitor
 from tests.support.daemons.harness import run, until
+from tests.support.daemons.stand_in import serve
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PHOTO, SECRET = os.urandom(2_000_000), "long-secret" * 6
-
-
-@contextmanager
-def serve(root: Path, ports: list[int], password: str, **variables: str) -> Iterator[Any]:
-    """Yields the root key's client, after checking that it got no final refusal during the start."""
-    s3, console, grpc = (f"127.0.0.1:{port}" for port in ports)
-    env = {"HOME": str(root), "MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": password, "DWD_LISTEN_GRPC": grpc}
-    env |= {"DWD_GATEWAY_WORKERS": "1", "DWD_BLOCKS_DEVICE_PROCESSES": "true", **variables}
-    command = [sys.executable, "-m", "dwd.node.cli", "server", f"{root}/d{{1...2}}"]
-    keys = {"aws_access_key_id": "root", "aws_secret_access_key": password, "region_name": "us-east-1"}
-    client = boto3.client("s3", endpoint_url=f"http://{s3}", config=Config(retries={"max_attempts": 0}), **keys)
-    statuses = set()
-
-    def is_served() -> bool:
-        try:
-            client.list_objects_v2(Bucket="app")
-        except ClientError as error:
-            statuses.add(error.response["ResponseMetadata"]["HTTPStatusCode"])
-            return False
-        except BotoCoreError:
-            return process.poll() is not None
-        return True
-
-    with subprocess.Popen([*command, "--address", s3, "--console-address", console], env=env) as process:
-        try:
-            until("the bucket is served", is_served, seconds=180)
-            assert statuses <= {503}
-            yield client
-        finally:
-            process.terminate()
-    assert process.returncode == 0
 
 
 def test_first_object_survives_a_lost_disk_and_changed_variables_take_effect(tmp_path: Path) -> None:

@@ -22,10 +22,10 @@ from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
 from dwd.base.units import MIB
-from tests.integration.test_minio_server import serve
 from tests.support.daemons.clients import catch_up, client_at
 from tests.support.daemons.harness import Cluster, Ran, until
 from tests.support.daemons.observations import refusal
+from tests.support.daemons.stand_in import serve
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PAGE = (Path(__file__).parents[2] / "docs/troubleshooting.md").read_text()
