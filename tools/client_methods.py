@@ -56,6 +56,10 @@ def render_module(files: Sequence[FileDescriptorProto], comments: Mapping[str, s
     return HEAD.format(imports=imports) + "".join(methods[name] for name in sorted(methods))
 
 
+def split_words(name: str) -> list[str]:
+    return [word.lower() for word in re.findall(r"[A-Z][a-z0-9]*", name)]
+
+
 def _stem(file: FileDescriptorProto) -> str:
     return PurePath(file.name).stem
 
@@ -71,7 +75,7 @@ def _walk_types(descriptors: Sequence[Any], scope: str, python_scope: str) -> It
 def _render_method(
     file: FileDescriptorProto, service: str, method: MethodDescriptorProto, types: Types, comments: Mapping[str, str]
 ) -> str:
-    words = [word.lower() for word in re.findall(r"[A-Z][a-z0-9]*", method.name)]
+    words = split_words(method.name)
     (request_name, request), (reply, _) = types[method.input_type], types[method.output_type]
     notes = [comments.get(f"{file.package}.{service}.{method.name}", f"Calls {service}/{method.name}.")]
     if method.client_streaming:

@@ -6,6 +6,8 @@ left out there. Words in capitals, variables of the shell and `…` stand for an
 
 from __future__ import annotations
 
+import ast
+import html
 import re
 import shlex
 from collections.abc import Iterator, Sequence
@@ -27,6 +29,7 @@ _START = re.compile(r"(?:^(?:\w*\$ )?|[|;&] +|\$\(|\b(?:do|until|if|then) |sudo 
 _END = re.compile(r" +#| +\d?[<>]| +[|&]|;(?: |$)|\)|  ")
 _QUOTED = re.compile(r"'[^']*'|\"[^\"]*\"|\$\([^()]*\)")
 _SPAN = re.compile(r"`(dw(?:ctl|d)\s[^`]+)`")
+_BARE = re.compile(r"dwctl (?!is )[^`\n]*[^.]")
 _ANY = re.compile(r"[A-Z][A-Z_]*|.*(\$|…|\.\.\.).*")
 _roots = cache(roots)
 
@@ -43,6 +46,35 @@ def breaches(page: str) -> Iterator[tuple[int, str]]:
     for line in lines_in(page):
         if fault := _fault(line):
             yield line.number, f"`{line.text}`: {fault}"
+
+
+def breaches_in_source(source: str) -> Iterator[tuple[int, str]]:
+    """Like `breaches`, for the commands that a module's strings quote or start with."""
+    parts: set[ast.AST] = set()
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Expr):
+            parts.add(node.value)  # a docstring
+            continue
+        if isinstance(node, ast.JoinedStr):
+            parts.update(node.values)
+            text = "".join(str(part.value) if isinstance(part, ast.Constant) else "$_" for part in node.values)
+        elif isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in parts:
+            text = node.value
+        else:
+            continue
+        for span in _SPAN.findall(f"`{text}`" if _BARE.fullmatch(text) else text):
+            for command in _commands(" ".join(span.split())):
+                if fault := _fault(Line(number=node.lineno, text=command, whole=False)):
+                    yield node.lineno, f"`{command}`: {fault}"
+
+
+def breaches_in_template(text: str) -> Iterator[tuple[int, str]]:
+    """Like `breaches`, for a page of the console or a runbook."""
+    text = re.sub(
+        r'\{\{ [\w.]+\("(dwctl [^"]*)"(\)?).*?\}\}', lambda call: f"`{call[1]}{'' if call[2] else '$_'}`", text
+    )
+    text = re.sub(r"(?m)command: (dwctl .*)", r"`\1`", re.sub(r"\$?\{\{.*?\}\}", "$_", text))
+    return breaches(re.sub(r"(?m)^ +", "", html.unescape(re.sub(r"</?code[^>]*>", "`", text))))
 
 
 def lines_in(page: str) -> Iterator[Line]:
@@ -106,7 +138,7 @@ def _fault_of(root: Any, words: Sequence[str], *, whole: bool) -> str:
         return "" if _ANY.fullmatch(rest[0]) else f"there is no command {rest[0]}"
     known = {name for one in command.params for name in (*one.opts, *one.secondary_opts)}
     for word in takewhile(lambda word: word != "--", rest):
-        if re.match(r"--?[a-z]", word) and word.partition("=")[0] not in {*known, *HELP}:
+        if re.match(r"--?[a-z][^$]*(=|$)", word) and word.partition("=")[0] not in {*known, *HELP}:
             return f"there is no option {word}"
     if not whole or {*HELP, "--version"} & {*rest}:
         return ""

@@ -11,7 +11,7 @@ from pathlib import Path
 import dwd.node.features  # noqa: F401 - it registers what the features declare
 from dwd.features.metrics import catalogue
 from dwd.node.config.document import render_sample_config
-from tools import alerts, jobs, kinds, metrics, prometheus_rules, rights, settings, sql_tables, versions
+from tools import alerts, jobs, kinds, methods, metrics, prometheus_rules, rights, settings, sql_tables, versions
 from tools.cluster_schema import build_schema
 from tools.commands import reference
 from tools.pages import found
@@ -28,6 +28,7 @@ def documents() -> dict[Path, str]:
         ROOT / "docs" / "commands.md": reference(),
         ROOT / "docs" / "jobs.md": jobs.reference(),
         ROOT / "docs" / "configuration.md": kinds.reference(),
+        ROOT / "docs" / "methods.md": methods.reference(),
         ROOT / "docs" / "metrics.md": metrics.reference(),
         ROOT / "docs" / "rights.md": rights.reference(),
         ROOT / "docs" / "schemas" / "cluster.json": build_schema(),

@@ -15,10 +15,11 @@ from pathlib import Path
 from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
-GENERATED = {"docs/commands.md", "docs/metrics.md", "docs/settings.md"}
+GENERATED = {"docs/commands.md", "docs/methods.md", "docs/metrics.md", "docs/settings.md"}
 INDEX = "docs/README.md"
 TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "examples")
 
+_PRINTING = ("dwd/**/*.py", "dwctl/**/*.py", "dwd/**/*.html", "dwd/**/*.yaml")
 _PATH = re.compile(rf"(?<![\w/.-])(?:{'|'.join(TOP)})/[\w./{{}},*-]+")
 _DOTTED = re.compile(r"(?<![\w/.-])(?:dwd|dwctl)(?:\.\w+)+")
 _FILE = re.compile(r"`((?:\w+/)*\w+\.py)`")
@@ -44,10 +45,19 @@ def found(root: Path) -> Iterator[str]:
                 yield f"{name}:{number}: {breach}"
         yield from (f"{name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
     yield from unlisted(root, pages)
+    yield from check_printed_commands(root)
     for page in root.glob("README.md"):
         yield from (f"{page.name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
         for number, line in enumerate(page.read_text().splitlines(), 1):
             yield from (f"{page.name}:{number}: {breach}" for breach in dead_links(page, line))
+
+
+def check_printed_commands(root: Path) -> Iterator[str]:
+    """Names the commands in messages, runbooks and pages of the console that do not exist."""
+    for path in (path for pattern in _PRINTING for path in sorted(root.glob(pattern))):
+        if re.search(r"dw(ctl|d) ", text := path.read_text()) and "_pb2" not in path.name:
+            check = command_lines.breaches_in_source if path.suffix == ".py" else command_lines.breaches_in_template
+            yield from (f"{path.relative_to(root)}:{number}: {breach}" for number, breach in check(text))
 
 
 def unlisted(root: Path, pages: list[Path]) -> Iterator[str]:

@@ -7,20 +7,66 @@ from difflib import get_close_matches
 
 SUGGESTIONS_MAX = 4
 LIKENESS_MIN = 0.7
+EVERYDAY = ("bucket", "object")
+"""The nouns that are offered for another tool's verb, such as `ls`."""
 SYNONYMS = {
     "add": ("create", "join-token"),
     "create": ("add",),
     "delete": ("remove", "revoke"),
     "describe": ("show",),
-    "get": ("show",),
+    "get": ("show", "list"),
     "info": ("show", "status"),
     "ls": ("list",),
     "remove": ("delete", "retire"),
     "rm": ("delete", "remove"),
     "show": ("status", "stat"),
     "status": ("show", "list"),
+    **dict.fromkeys(("disk", "disks", "drive", "drives", "osd", "volume"), ("device",)),
+    **dict.fromkeys(("host", "hosts", "member", "members", "server", "servers"), ("node",)),
+    **dict.fromkeys(("accesskey", "svcacct"), ("key create", "key list")),
+    **dict.fromkeys(("df", "usage"), ("du",)),
+    **dict.fromkeys(("replicate", "replication"), ("geo", "region")),
+    "alias": ("context",),
+    "auth": ("access", "user"),
+    "batch": ("job",),
+    "health": ("status", "doctor"),
+    "idp": ("oidc", "ldap"),
+    "ilm": ("lifecycle",),
+    "kms": ("keyring",),
+    "mon": ("raft",),
+    "pool": ("bucket", "profile"),
+    "prometheus": ("metrics",),
+    "snapshot": ("backup",),
+    "support": ("debug",),
+    "watch": ("trace", "events"),
+    "anonymous": ("bucket rules set", "access show"),
+    "backup restore": ("restore",),
+    "backup create": ("backup run",),
+    "cat": ("object get",),
+    "config get": ("settings get",),
+    "config set": ("settings set",),
+    "config use-context": ("context use",),
+    "cordon": ("node maintenance on",),
+    "decommission": ("node remove", "device retire"),
+    "edit-config": ("settings set",),
+    "failback": ("failover back",),
+    "find": ("object list",),
+    "mb": ("bucket create",),
+    "rb": ("bucket delete",),
+    "rebalance": ("heal status", "layout plan"),
+    "reinit": ("node replace",),
+    **dict.fromkeys(("restart", "rollout", "service"), ("node restart",)),
+    "show-config": ("settings list", "config show"),
+    "switchover": ("failover region", "failover leader"),
+    "uncordon": ("node maintenance off",),
+    "undelete": ("trash restore",),
+    "version": ("--version", "upgrade status"),
+    "whoami": ("context show",),
 }
-"""Maps subcommand names that are common in other tools to their likely equivalents in dwctl."""
+"""Maps names from other tools to their likely equivalents. These are hints, and never run as aliases.
+
+A word that maps to words stands for them at any depth. An entry with a space maps the start of a line to commands.
+"""
 
 
 def suggest_commands(known: Sequence[str], words: Sequence[str], commands: Iterable[str]) -> list[str]:
@@ -29,15 +75,25 @@ def suggest_commands(known: Sequence[str], words: Sequence[str], commands: Itera
     `known` holds the preceding words, which were recognized.
     """
     paths = [tuple(command.split()) for command in commands]
-    typed = [word for word in words if not word.startswith("-")][:2]
+    typed = [word.lower() for word in words if not word.startswith("-")]
+    typed = typed[not known and typed[:1] == ["admin"] :][:2]  # as in `mc admin heal`
     if not typed:
         return []
+    if phrase := SYNONYMS.get(" ".join((*known, *typed)[:2])) if known or typed[1:] else None:
+        return list(phrase)
+    whole = [command for command in SYNONYMS.get(typed[0], ()) if " " in command]
+    if whole and not known:
+        return list(SYNONYMS[typed[0]])
     matches = _find_similar(tuple(known), typed, paths)
     if not known:
         swapped = _find_similar((), typed[::-1], paths) if len(typed) > 1 else []
-        # A verb before its noun ("list buckets") comes first; a verb without one ("drain n2") comes last.
-        matches = [path for path in swapped if len(path) > 1] or matches or [p for p in paths if p[-1] == typed[0]]
-    return [" ".join(path) for path in matches[:SUGGESTIONS_MAX]]
+        verbs = [path for path in paths if path[-1] == typed[0]]
+        if (typed[0],) not in paths and typed[0] not in SYNONYMS:
+            matches = verbs or matches  # a verb without its noun ("drain n2") beats a look-alike
+        everyday = [path for path in paths if path[0] in EVERYDAY and path[-1] in SYNONYMS.get(typed[0], ())]
+        # A verb before its noun ("list buckets") comes first.
+        matches = [path for path in swapped if len(path) > 1] or matches or everyday or verbs
+    return [" ".join(path) for path in matches[:SUGGESTIONS_MAX]] or whole
 
 
 def _find_similar(
@@ -48,7 +104,7 @@ def _find_similar(
     If some of them have a subcommand that resembles the next word, only those subcommands are returned.
     """
     names = [path[-1] for path in paths if path[:-1] == known]
-    word = words[0].lower()
+    word = words[0]
     similar = (
         [name for name in names if name == word]
         or [name for name in SYNONYMS.get(word, ()) if name in names]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-_REFERENCE = "alerts commands configuration jobs limits metrics performance rights settings sql-tables tour versions"
-_NO_TASKS = {f"{name}.md" for name in (*_REFERENCE.split(), "README", "architecture", "development", "tutorial")}
+_REFERENCE = "alerts commands configuration jobs limits methods metrics performance rights settings sql-tables versions"
+_NO_TASKS = {
+    f"{name}.md" for name in (*_REFERENCE.split(), "README", "architecture", "development", "tour", "tutorial")
+}
 
 
 def has_tasks(page: str) -> bool:

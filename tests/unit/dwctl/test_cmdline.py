@@ -14,9 +14,11 @@ from pathlib import Path
 import pytest
 import yaml
 
+from dwctl import main
 from dwctl.client import AdminClient
 from dwctl.cmdline import effects, tree
 from dwctl.cmdline.shared import PREFIX
+from dwctl.cmdline.suggestions import SYNONYMS
 from dwctl.commands.blocks import device
 from dwctl.main import command_tree
 from dwctl.tables import list_row_identifiers, table
@@ -191,6 +193,12 @@ def test_nothing_is_sent_when_shared_options_are_wrong(dwctl: Dwctl, node: Node,
         ("list buckets", "bucket list"),
         ("nodes", "node"),
         ("drain n2", "node drain"),
+        ("disk ls", "device list"),
+        ("failback", "failover back"),
+        ("node cordon n2", "node maintenance on"),
+        ("backup restore", "restore"),
+        ("admin user add ann", "user create"),
+        ("admin config set", "settings set"),
         ("raft member promot 1 n2", "raft member promote"),
     ],
 )
@@ -198,6 +206,13 @@ def test_a_misspelt_command_gets_a_suggestion(dwctl: Dwctl, said: str, meant: st
     ran = dwctl(*said.split())
     assert ran.code == 2
     assert f"did you mean `dwctl {meant}`" in ran.err
+
+
+@pytest.mark.slow
+def test_every_synonym_leads_to_commands_that_exist() -> None:
+    commands = [words for words, _ in tree.walk_commands(tree.build_command_tree(main.command_tree()))]
+    known = {"--version", *commands, *(command.split()[-1] for command in commands)}
+    assert {name for names in SYNONYMS.values() for name in names} <= known
 
 
 def test_nothing_is_suggested_when_nothing_is_alike(dwctl: Dwctl) -> None:

@@ -118,3 +118,21 @@ def test_page_is_named_when_the_index_does_not_list_it(tree: Path) -> None:
 def test_readme_is_held_to_its_links(tree: Path) -> None:
     text = "[there](docs/other.md) ![gone](docs/gone.png)"
     assert faults(tree, text, "README.md") == ["README.md:1: no such page: docs/gone.png"]
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("a.py", 'hint = f"run `dwctl node drian {name}`"'),
+        ("a.py", 'command = f"dwctl node drain {name} --fast"'),
+        ("a.html", '<p>{{ ui.command("dwctl node drian " ~ name) }}</p>'),
+        ("a.html", "<code>dwctl node drain {{ name }} --fast</code>"),
+        ("a.yaml", "say: Run `dwctl node drian ${{ params.node }}`."),
+    ],
+)
+def test_printed_command_must_exist(tree: Path, name: str, text: str) -> None:
+    (tree / "dwd" / name).write_text(text)
+    (breach,) = faults(tree, "")
+    assert breach.startswith(f"dwd/{name}:1: ")
+    (tree / "dwd" / name).write_text(text.replace("drian", "drain").replace("--fast", "--yes"))
+    assert faults(tree, "") == []

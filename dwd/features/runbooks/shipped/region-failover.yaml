@@ -26,7 +26,7 @@ steps:
     say: >-
       Writes are accepted by ${{ result.regions.filter(r, r.takes_writes && !r.witness).map(r, r.name) }}.
       ${{ !result.regions.exists(r, r.name != steps.leaving && !r.witness)
-      ? 'No other region stores data: see `dwctl region add`.'
+      ? 'No other region stores data: see `dwctl region invite`.'
       : result.regions.exists(r, r.name != steps.leaving && r.takes_writes && !r.witness)
       ? '' : 'To open a closed region, pass unplanned=true to=NAME force=true.' }}
   - id: approval
