@@ -390,6 +390,8 @@ class Company:
         reader = reader or self.random.choice([user for user in self._list_local() if user is not bucket.owner])
         if reader.name in {bucket.owner.name, *bucket.former_owners}:
             return None
+        if self._denies_account(name):
+            return None
         file = file or self.random.choice(WITH_READERS)
         self._administer("PUT", f"/{name}?ownershipControls=", WITH_ACLS)
         self._administer("PUT", f"/{name}/{SHARED}/{file}?acl=", "", {"x-amz-grant-read": f'id="{reader.name}"'})
@@ -400,6 +402,8 @@ class Company:
 
     def restore_file(self):
         name = self.random.choice(self._buckets)
+        if self._denies_account(name):
+            return None
         key = f"{SHARED}/{self.random.choice(['file', *self.model.buckets[name].acl_readers])}"
         self._administer("DELETE", f"/{name}/{key}")
         meanwhile = self.remake_user()
@@ -544,9 +548,13 @@ class Company:
             self._administer("DELETE", f"/{name}/{key}")
         self._administer("DELETE", f"/{name}")
 
+    def _denies_account(self, bucket):
+        """A Deny for the whole account binds the administrator too."""
+        return any(rule.principal == ACCOUNT for rule in self.model.buckets[bucket].rules)
+
     def _leave_in_trash(self, bucket):
-        if any(rule.principal == ACCOUNT for rule in self.model.buckets[bucket].rules):
-            return  # a Deny for the whole account binds the administrator too
+        if self._denies_account(bucket):
+            return
         file = f"left-{next(self._numbers)}"
         self._administer("PUT", f"/{bucket}/{SHARED}/{file}", "text", {"x-amz-acl": "bucket-owner-full-control"})
         self._administer("DELETE", f"/{bucket}/{SHARED}/{file}")
