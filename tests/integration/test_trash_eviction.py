@@ -148,6 +148,7 @@ def squeeze_metadata(site: Site, s3: Any, path: Path) -> int:
 
         until("the metadata disk takes entries", has_given_way)
     (path / "neighbour").unlink()
+    site.wait_for_rounds("trash.space")  # a step may have begun before
     return site.count_entries()["notes"]
 
 
