@@ -2,6 +2,8 @@
 
 Usage counters include old versions and delete markers. A versioned bucket is therefore counted by listing it, up to
 LISTED_MAX. A larger one is reported once fewer than half that many objects are left.
+
+A follower that has a replica of every shard counts too, so that it can report a decline that it inherits as leader.
 """
 
 from __future__ import annotations
@@ -71,7 +73,7 @@ class EmptiedBucketWorker:
 
     async def work(self) -> Progress:
         """Takes one sample of every bucket, unless a shard cannot be read."""
-        if not self._meta.leads(CONTROL_GROUP):
+        if not (self._meta.leads(CONTROL_GROUP) or all(map(self._meta.position, self._meta.shards()))):
             self._counts.clear()
             self._sampled_ms = 0
             return Progress.IDLE
@@ -94,11 +96,12 @@ class EmptiedBucketWorker:
         objects = count.objects if count and is_unchanged else await self._count_objects(bucket, versions)
         count = self._counts[bucket] = count or ObjectCount(objects=0, seen_ms=self._sampled_ms)
         decline = count.add(objects, now_ms)
+        leads = self._meta.leads(CONTROL_GROUP)
         if last is not None and last.is_open(now_ms):
             count.decline = None
-            if objects >= REFILLED_SHARE * last.objects:
+            if leads and objects >= REFILLED_SHARE * last.objects:
                 await self._records.put(bucket, replace(last, is_refilled=True))
-        elif decline is not None:
+        elif leads and decline is not None:
             await self._record(bucket, decline, last)
             count.decline = None
         if not versions and count.decline is None:

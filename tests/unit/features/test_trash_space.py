@@ -567,3 +567,18 @@ def test_regular_emptying_becomes_routine(interval_ms: int, warnings: int) -> No
         occasions = add_occasion(occasions, now_ms)
         alarms.append(Emptying(objects=20, since_ms=0, noticed_ms=now_ms, occasions_ms=occasions).is_alarming(now_ms))
     assert alarms.count(True) == warnings
+
+
+async def test_new_leader_reports_an_emptying_that_it_saw_as_a_follower(
+    site: Site, alerts: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    worker = await site.start(emptied_worker)
+    with monkeypatch.context() as patch:
+        patch.setattr(site.node.meta, "leads", lambda _group: False)
+        await asyncio.gather(*map(site.put, range(24)))
+        await settle(worker)
+        await asyncio.gather(*map(site.delete, range(24)))
+        await settle(worker)
+    await alerts.is_quiet("BucketEmptied")
+    await settle(worker)
+    await alerts.fires("BucketEmptied")
