@@ -1,4 +1,4 @@
-"""Runs `dwd server` as a stand-in for MinIO."""
+"""Creates and runs nodes that stand in for MinIO."""
 
 from __future__ import annotations
 
@@ -13,7 +13,16 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
+from dwd.node.config.load import load
+from dwd.node.setup.initialise import initialise
+from dwd.runtime.clock import SystemClock, SystemRng
 from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
+
+
+def initialise_node(node: Node, *, as_minio: bool) -> None:
+    settings, clock, rng = load(node.config, {}), SystemClock(), SystemRng()
+    initialise(settings, cluster_name="hand", operator_dir=node.operator, clock=clock, rng=rng, as_minio=as_minio)
 
 
 @contextmanager
