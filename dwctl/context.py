@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from dwctl.files import write_atomically
+from dwctl.invocation import current_invocation
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -182,10 +183,12 @@ def read_cluster(path: Path) -> ClusterContext:
         ) from error
 
 
-def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
+def save_discovered_nodes(
+    context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0, connected: str = ""
+) -> bool:
     """Saves new nodes, changed addresses and a newer `ClusterContext.recovery_epoch` to cluster.json.
 
-    Nothing is removed from the file.
+    Nothing is removed from the file. The address `connected` stays too: it works, and the advertised one may not.
 
     The addresses let dwctl reach the cluster when the original nodes are down. The epoch lets dwctl skip nodes that a
     recovery from quorum loss has excluded. Returns False if nothing changed or the file cannot be updated now.
@@ -193,11 +196,12 @@ def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *
     if context.token is not None:
         found = ()  # nodes report only addresses that require client certificates
     rows = {row["id"]: dict(row) for row in context.document["nodes"]}
-    if "" in rows:
-        return False  # a development cluster is being created: `dev up` writes this file
+    if current_invocation().dry_run or "" in rows:  # `dev up` is still writing a file with an empty ID
+        return False
     for node in found:
         known = rows.setdefault(node.id, {"id": node.id, "data_dir": ""})
-        fields = {"name": node.name, "grpc": node.grpc, "s3": node.s3, "admin": node.admin}
+        grpc = "" if known.get("grpc") == connected else node.grpc
+        fields = {"name": node.name, "grpc": grpc, "s3": node.s3, "admin": node.admin}
         known.update({name: value for name, value in fields.items() if value})
     epoch = max(context.recovery_epoch, recovery_epoch)
     if list(rows.values()) == context.document["nodes"] and epoch == context.recovery_epoch:
@@ -218,7 +222,8 @@ def save_store_name(context: ClusterContext, cluster: str, region: str) -> Clust
     names = {"cluster": cluster, "cluster_region": region}
     with suppress(OSError, DwError):
         document = read_cluster(context.path).document
-        if all(row["id"] for row in document["nodes"]):  # otherwise `dev up` is still writing the file
+        is_complete = all(row["id"] for row in document["nodes"])  # otherwise `dev up` is still writing the file
+        if is_complete and not current_invocation().dry_run:
             write_atomically(context.path, json.dumps({**document, **names}, indent=2) + "\n", mode=0o600)
     return replace(context, document={**context.document, **names})
 

@@ -95,7 +95,7 @@ def cluster_status(client: AdminClient) -> admin_pb2.ClusterStatusReply:
         nodes = (
             NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in status.nodes
         )
-        save_discovered_nodes(client.cluster, nodes, recovery_epoch=status.recovery_epoch)
+        save_discovered_nodes(client.cluster, nodes, recovery_epoch=status.recovery_epoch, connected=client.address)
     return status
 
 

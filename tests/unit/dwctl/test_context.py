@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from dwctl import context
+from dwctl.invocation import Invocation, use_invocation
 from dwd.base.errors import InvalidArgument, NotFound
 from tests.support.cli.scripted_node import Ran
 
@@ -92,6 +93,21 @@ def test_certificates_are_found_beside_the_cluster_file(cluster: Path) -> None:
     document["operator"]["key"] = "/elsewhere/o.key"
     cluster.write_text(json.dumps(document))
     assert context.read_cluster(cluster).key == Path("/elsewhere/o.key")
+
+
+def test_address_that_works_is_kept_when_the_node_advertises_another(cluster: Path) -> None:
+    before = context.read_cluster(cluster)
+    first = before.nodes[0]
+    context.save_discovered_nodes(before, [replace(first, grpc="mistyped:7400")], connected=first.grpc)
+    assert context.read_cluster(cluster).nodes[0].grpc == first.grpc
+
+
+def test_dry_run_saves_nothing_that_it_learns(cluster: Path) -> None:
+    before, text = context.read_cluster(cluster), cluster.read_text()
+    with use_invocation(Invocation(dry_run=True)):
+        context.save_discovered_nodes(before, [replace(before.nodes[0], grpc="127.0.0.1:9")])
+        assert "renamed" in context.save_store_name(before, "renamed", "eu").store_name
+    assert cluster.read_text() == text
 
 
 def test_nodes_that_joined_are_learned_and_none_is_forgotten(cluster: Path) -> None:
