@@ -42,7 +42,8 @@ def list_open_values(settings: Settings, advertise: Address) -> dict[str, str]:
     if listen.grpc.is_loopback:
         values["listen.grpc"] = f"{everywhere}:{listen.grpc.port}"
     if listen.regions is None:
-        values["listen.regions"] = f"{everywhere}:{listen.grpc.port + REGIONS_PORT_OFFSET}"
+        host = values.get("listen.grpc", str(listen.grpc)).rpartition(":")[0]
+        values["listen.regions"] = f"{host}:{listen.grpc.port + REGIONS_PORT_OFFSET}"
     if not settings.rpc.bulk_port:
         values["rpc.bulk_port"] = str(listen.grpc.port + BULK_PORT_OFFSET)
     return values

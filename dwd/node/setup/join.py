@@ -64,11 +64,9 @@ def prepare_machine(
     Root then becomes the owner of the node's directory, so that the service can read the identity. Raises whatever
     `change_config` and `become_owner` raise.
     """
-    values = {"listen.s3": s3} if s3 else {}
     if not identities.exists(settings.node.identity_dir):
-        values |= list_joining_values(settings, find_peer(token_text, clock))
-    if values:
-        settings = change_config(config, values, environment)
+        values = list_joining_values(settings, find_peer(token_text, clock)) | ({"listen.s3": s3} if s3 else {})
+        settings = change_config(config, values, environment) if values else settings
     if os.geteuid() == 0 and portable.is_dir(home := settings.node.identity_dir.parent):
         become_owner(home)
     return settings

@@ -9,8 +9,16 @@ import pytest
 from dwctl.dev.layout import free_ports
 from dwd.base.errors import DwError
 from dwd.node.config import drafts
-from dwd.node.config.drafts import change_config, list_joining_values, load_draft, parse_reachable_address
+from dwd.node.config.drafts import (
+    change_config,
+    list_joining_values,
+    list_open_values,
+    load_draft,
+    parse_reachable_address,
+)
 from dwd.node.config.settings_text import list_toml_values, set_toml_values
+from dwd.node.setup import join
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.values import Address
 
 
@@ -53,6 +61,21 @@ def test_joining_node_opens_itself_only_to_another_machine_and_without_an_addres
     }
     assert not list_joining_values(defaults, Address.parse("127.0.0.1:7400"))
     assert not list_joining_values(load_draft("", {"DWD_LISTEN_GRPC": "127.0.0.1:7400"}), peer)
+
+
+def test_node_that_listens_on_one_network_is_opened_only_to_that():
+    settings = load_draft("", {"DWD_LISTEN_GRPC": "10.0.0.1:7400"})
+    assert list_open_values(settings, settings.advertise)["listen.regions"] == "10.0.0.1:7410"
+
+
+def test_join_leaves_the_file_of_an_existing_node(tmp_path, monkeypatch):
+    monkeypatch.setattr(join.identities, "exists", lambda _: True)
+    ports = dict(zip(("s3", "admin", "grpc", "new"), (f"127.0.0.1:{port}" for port in free_ports(4)), strict=True))
+    values = {f"listen.{key}": ports[key] for key in ("s3", "admin", "grpc")}
+    text = set_toml_values("", values | {"node.identity_dir": str(tmp_path / "identity")})
+    (config := tmp_path / "dwd.toml").write_text(text)
+    join.prepare_machine(load_draft(text, {}), config, {}, "token", s3=ports["new"], clock=SystemClock())
+    assert config.read_text() == text
 
 
 def test_file_stays_as_it_is_when_the_port_is_taken_or_a_variable_overrides_it(tmp_path):
