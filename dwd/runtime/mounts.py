@@ -35,5 +35,9 @@ def find_mount(path: Path, mountinfo: str) -> Mount | None:
     return innermost
 
 
+def list_mount_points(mountinfo: str) -> list[Path]:
+    return [_unescape(line.split()[4]) for line in mountinfo.splitlines()]
+
+
 def _unescape(field: str) -> Path:
     return Path(re.sub(r"\\([0-7]{3})", lambda octal: chr(int(octal[1], 8)), field))

@@ -103,13 +103,14 @@ class DeviceOpener:
     async def share_added_list(self, slot: DeviceDir) -> None:
         """Writes the list of added directories to a device that lacks it. After a failure, the next call retries."""
         if slot.added_list != (added := self.added):
-            write = partial(self._setup.files.write_durably, slot.path / ADDED_DEVICES, encode_added_devices(added))
+            content = encode_added_devices(self._setup.paths, added)
+            write = partial(self._setup.files.write_durably, slot.path / ADDED_DEVICES, content)
             with suppress(DwError):
                 await self._run_in_pool(slot, write)
                 slot.added_list = added
 
     def _record_added(self, added: tuple[Path, ...]) -> None:
-        write_private(self._setup.paths.added_devices, encode_added_devices(added))
+        write_private(self._setup.paths.added_devices, encode_added_devices(self._setup.paths, added))
         self.added = added
 
     def _append_slot(self, settings: DeviceSettings) -> DeviceDir:

@@ -104,15 +104,17 @@ def _prepare(folder: Path, desired: DesiredState, values: dict[str, str], author
     from dwd.node.setup.join import find_peer, join
     from dwd.node.setup.minio_server import write_server_config
     from dwd.node.setup.minio_variables import build_no_key_error
-    from dwd.node.setup.minio_volumes import DEVICE, list_names
+    from dwd.node.setup.minio_volumes import DEVICE, list_names, require_no_added_disks
     from dwd.node.setup.quickstart import CONFIG, prepare_store
     from dwd.runtime.clock import SystemClock, SystemRng
     from dwd.runtime.os_files import OsFiles
 
     clock, rng, config = SystemClock(), SystemRng(), folder / CONFIG
     is_new = not identity.exists(folder / "identity") and not any(list_names(path / DEVICE) for path in desired.volumes)
-    if is_new and not token and desired.key is None:
-        raise build_no_key_error()
+    if is_new and not token:
+        require_no_added_disks(desired.volumes)
+        if desired.key is None:
+            raise build_no_key_error()
     peer = find_peer(token, clock) if is_new and token else None
     for name in write_server_config(folder, desired.volumes, values, authorities, os.environ, peer):
         _warn(f"an option or variable has replaced {name} in {config}")

@@ -1,6 +1,6 @@
 """Reads the list of the device directories that `dwctl device add` gave to this node, beside those of its settings.
 
-    identity_dir/added-devices.json    [path]
+    identity_dir/added-devices.json    {"identity_dir": path, "added": [path]}
     DEVICE/added-devices.json          the same list, on every device
 
 Hazard: the metadata copy and the shares of its key may be on added devices. So a node that has lost identity_dir must
@@ -10,15 +10,19 @@ find them without it, and reads the list from any device that it still knows.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+import os
+from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import wait
 from functools import partial
 from pathlib import Path
+from typing import TypeVar
 
 from dwd.base.units import MIB
 from dwd.base.user_files import read_bytes
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
 from dwd.runtime.config.paths import ADDED_DEVICES, Paths
+
+T = TypeVar("T")
 
 
 def read_added_devices(paths: Paths, configured: Iterable[Path]) -> list[Path]:
@@ -27,7 +31,7 @@ def read_added_devices(paths: Paths, configured: Iterable[Path]) -> list[Path]:
         return _read_list(paths.identity)
     except FileNotFoundError:
         return [] if paths.known_devices.exists() else find_added_devices(configured)
-    except (OSError, ValueError, TypeError):
+    except (OSError, ValueError, TypeError, KeyError):
         return find_added_devices(configured)
 
 
@@ -36,19 +40,30 @@ def find_added_devices(devices: Iterable[Path]) -> list[Path]:
 
     A disk may come from another machine, so only directories that have such a list themselves count.
     """
-    listed = {path for added in _read_lists(devices).values() for path in added}
-    return sorted(_read_lists(listed))
+    listed = {path for added in _read_each(devices, _read_list).values() for path in added}
+    return sorted(_read_each(listed, _read_list))
 
 
-def encode_added_devices(added: Sequence[Path]) -> bytes:
-    return json.dumps(list(map(str, added)), indent=2).encode() + b"\n"
+def find_identity_dirs(directories: Iterable[Path]) -> dict[Path, Path]:
+    """Returns the identity_dir of each directory's node, for those that have a list and belong to this user."""
+    return {directory: path for directory, path in _read_each(directories, _read_identity_dir).items() if path}
 
 
-def _read_lists(directories: Iterable[Path]) -> dict[Path, list[Path]]:
-    calls = {directory: run_in_new_thread(partial(_read_list, directory)) for directory in directories}
+def encode_added_devices(paths: Paths, added: Sequence[Path]) -> bytes:
+    return json.dumps({"identity_dir": str(paths.identity), "added": list(map(str, added))}, indent=2).encode() + b"\n"
+
+
+def _read_each(directories: Iterable[Path], read: Callable[[Path], T]) -> dict[Path, T]:
+    calls = {directory: run_in_new_thread(partial(read, directory)) for directory in directories}
     wait(calls.values(), timeout=CALL_SECONDS)
     return {directory: call.result() for directory, call in calls.items() if call.done() and not call.exception()}
 
 
 def _read_list(directory: Path) -> list[Path]:
-    return [Path(path) for path in json.loads(read_bytes(directory / ADDED_DEVICES, bytes_max=MIB))]
+    return [Path(path) for path in json.loads(read_bytes(directory / ADDED_DEVICES, bytes_max=MIB))["added"]]
+
+
+def _read_identity_dir(directory: Path) -> Path | None:
+    if directory.stat().st_uid != os.geteuid():
+        return None
+    return Path(json.loads(read_bytes(directory / ADDED_DEVICES, bytes_max=MIB))["identity_dir"])

@@ -93,6 +93,8 @@ def write_server_config(
     own, commented = list_toml_values(text), list_commented_keys(text, _FROM_OPTIONS)
     given = _complete_options(folder, volumes, options, has_authorities=bool(authorities))
     text = set_toml_values(text, {name: first.get(name, "") for name in commented if name not in given})
+    edited = {name: own[name] for name in own if name not in commented and own[name] != first.get(name)}
+    given = {name: value for name, value in given.items() if value != edited.get(name)}
     text = set_toml_values(_set_devices(text, volumes), given, comment=_FROM_OPTIONS)
     if peer is not None:
         name = environment.get("DWD_NODE_NAME") or Node().name
@@ -111,8 +113,7 @@ def write_server_config(
         write_private(folder / AS_MINIO_MARK, b"")
     if authorities:
         write_private(folder / _AUTHORITIES, authorities)
-    edited = (name for name in own if name not in commented and own[name] != first.get(name))
-    return [name for name in edited if given.get(name, own[name]) != own[name]]
+    return [name for name in edited if name in given]
 
 
 def _complete_options(

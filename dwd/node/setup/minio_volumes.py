@@ -17,17 +17,23 @@ from itertools import islice
 from pathlib import Path
 
 from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
+from dwd.base.escaping import quote_for_shell
 from dwd.net.pki.identity import IDENTITY_FILE
 from dwd.node.blocks.device_inspection import VOLUME_FOLDER, VOLUME_LINK, is_disk_mounted
+from dwd.node.config.added_devices import find_identity_dirs
 from dwd.node.config.settings import DEVICES_MAX
 from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.runtime import portable
+from dwd.runtime.mounts import list_mount_points
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.private_files import PRIVATE_DIRECTORY
+from dwd.runtime.resources import read_kernel_file
 
 STORE, DEVICE = Path(VOLUME_LINK, "store"), Path(VOLUME_LINK, "device")
 BUCKET_MARK = ".dwd-bucket"
+SEARCHED_MAX = 256
+"""The number of mount points, and of neighbors of a volume, that are searched for added disks."""
 _RANGE = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
 
 
@@ -119,6 +125,23 @@ def are_on_one_file_system(volumes: Sequence[Path]) -> bool:
     except OSError:
         return False
     return len(volumes) > 1 and len(numbers) == 1
+
+
+def require_no_added_disks(volumes: Sequence[Path]) -> None:
+    """Raises SafetyRefused if a disk of `dwctl device add` has outlived a store in these volumes.
+
+    Only the lost store knew that disk's path, so the mount points and the volumes' neighbors are searched.
+    """
+    places = list_mount_points(read_kernel_file(Path("/proc/self/mountinfo")))[-SEARCHED_MAX:]
+    for parent in {volume.parent for volume in volumes}:
+        places += (parent / name for name in list_names(parent)[:SEARCHED_MAX])
+    lost = [volume / STORE / "identity" for volume in volumes]
+    found = find_identity_dirs({place / DEVICE for place in places})
+    if disks := sorted(device.parents[1] for device, identity in found.items() if identity in lost):
+        message = f"the store in {volumes[0]} is missing, but {disks[0]}, which was added to it, still has its data"
+        listed = " ".join(map(quote_for_shell, (*volumes, *disks)))
+        hint = f"to restore it, list all its disks: `dwd server {listed}`; for a new store, empty the added disks"
+        raise SafetyRefused("server.no_metadata", message, hint=hint)
 
 
 def _find_lost_store(volumes: Sequence[Path]) -> Path:

@@ -16,11 +16,13 @@ from dwd.base.exits import report
 from dwd.net.keys.access_keys import AccessKey
 from dwd.node.cli import app
 from dwd.node.commands import server
+from dwd.node.config.added_devices import encode_added_devices
 from dwd.node.config.load import load
 from dwd.node.serving.gateway_options import gateway_options
-from dwd.node.setup import given_key, minio_variables, provisioning
+from dwd.node.setup import given_key, minio_variables, minio_volumes, provisioning
 from dwd.node.setup.quickstart import GIVEN_KEY_DIGEST, OPERATOR, prepare_store
 from dwd.runtime.clock import SystemClock, SystemRng
+from dwd.runtime.config.paths import ADDED_DEVICES, Paths
 from perf.peers.minio import write_certificates
 
 
@@ -115,6 +117,29 @@ def test_edits_of_the_file_stay_unless_an_option_sets_the_key(start):
     started = start("data more", BROWSER="on")
     assert started.settings.console.enabled
     assert "replaced console.enabled" in started.output
+
+
+def test_edit_outlasts_an_option_with_the_same_value(start):
+    config = start("data").folder / "dwd.toml"
+    config.write_text(config.read_text().replace("[s3]", '[s3]\nregion = "eu-1"'))
+    start("data", REGION="eu-1")
+    assert start("data").settings.s3.region == "eu-1"
+
+
+@pytest.mark.parametrize("name", ["disk2", "mnt/disk2"])
+def test_no_new_store_hides_the_one_on_an_added_disk(start, tmp_path, monkeypatch, name):
+    monkeypatch.setattr(minio_volumes, "read_kernel_file", lambda _: f"1 0 8:1 / {tmp_path}/mnt/disk2 rw - ext4 /dev/b")
+    node, added = start("disk1").settings.node, tmp_path / name
+    minio_volumes.prepare_volume(added)
+    device, paths = added / minio_volumes.DEVICE, Paths(identity=node.identity_dir, data=node.data_dir)
+    (device / ADDED_DEVICES).write_bytes(encode_added_devices(paths, [device]))
+    start("disk1")
+    shutil.rmtree("disk1")
+    with pytest.raises(DwError, match="still has its data") as refusal:
+        start("disk1")
+    assert f"`dwd server {tmp_path}/disk1 {added}`" in refusal.value.hint
+    assert not Path("disk1").exists()
+    assert start("other").folder == tmp_path / "other" / minio_volumes.STORE
 
 
 def test_file_of_release_1_5_gets_sections(start):
