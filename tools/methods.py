@@ -34,7 +34,7 @@ def reference() -> str:
 
 def _describe_service(service: Any, linked: dict[str, Any]) -> Iterator[str]:
     for method in service.methods:
-        yield f"### {service.name}/{method.name} ({'_'.join(split_words(method.name))})"
+        yield f"### {service.name}/{method.name} (`{'_'.join(split_words(method.name))}`)"
         takes = f"Takes a stream of {_link(method.input_type, linked)}. " if method.client_streaming else ""
         returns = f"Returns {'a stream of ' * method.server_streaming}{_link(method.output_type, linked)}."
         yield f"{_read_comment(method)} {takes}{returns}".strip()
