@@ -50,6 +50,7 @@ UNINTERRUPTIBLE = frozenset(
         "node.drain",
         "node.remove",
         "node.replace",
+        "node.restart",
         "region.failback",
         "region.failover",
         "region.fence",

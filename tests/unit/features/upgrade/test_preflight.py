@@ -134,6 +134,7 @@ async def test_only_jobs_that_must_not_be_interrupted_block() -> None:
     assert preflight.check_jobs([scrub]).passed
     found = preflight.check_jobs([scrub, rotation])
     assert (outcome(found), "(keyring.rotate) has not finished" in found.text) == ("blocks", True)
+    assert not preflight.check_jobs([cluster.job(cluster.create("node.restart", {}, JobPlan(steps=("a",))))]).passed
 
 
 @pytest.mark.parametrize(
