@@ -71,6 +71,8 @@ class RunningSettings:
             self._texts, self._values = texts, read_cluster_values(stored)
             self._wanted = merge_cluster_values(self.own, self._values)
             live = {name: get_value(self._wanted, name) for name in self.list_pending() if SCOPES[name].is_live}
+            if self._wanted.s3.region != self.current.s3.region and not self._wanted.s3.any_region:
+                live.pop("s3.any_region", None)  # until the restart, it would refuse the clients of the new region
             self.current = replace_values(self.current, live)
         self.certificate = find_certificate(self.current.tls.s3_certificate_id)
         if (self.current, self.certificate) != before:

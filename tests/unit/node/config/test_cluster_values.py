@@ -74,6 +74,17 @@ def test_change_applies_at_once_or_at_the_next_start(tmp_path: Path) -> None:
     assert RunningSettings(own, paths).current == own
 
 
+def test_signing_region_is_enforced_only_once_the_node_has_the_new_one(tmp_path: Path) -> None:
+    own, paths = load(None, {}), Paths(identity=tmp_path, data=tmp_path)
+    running = RunningSettings(own, paths)
+    running.follow(store("s3.region=eu s3.any_region=false"), lambda _: StoredCertificate())
+    assert (running.current.s3.any_region, running.list_pending()) == (True, ["s3.any_region", "s3.region"])
+    restarted = RunningSettings(own, paths).current.s3
+    assert (restarted.any_region, restarted.region) == (False, "eu")
+    running.follow(store("s3.any_region=false"), lambda _: StoredCertificate())
+    assert not running.current.s3.any_region
+
+
 @pytest.mark.parametrize(
     ("before", "after", "lockout", "risk"),
     [
