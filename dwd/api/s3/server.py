@@ -25,7 +25,7 @@ from dwd.api.s3 import native_crc64, telemetry
 from dwd.api.s3.access_logs import AccessLogs, build_access_entry, describe_access
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
-from dwd.api.s3.connection_trial import TRIAL_HEADER, answer_trial
+from dwd.api.s3.connection_trial import answer_trial, is_trial
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_website_head
 from dwd.api.s3.core.object_headers import reject_unsupported_headers
 from dwd.api.s3.core.query_headers import with_query_headers
@@ -285,7 +285,7 @@ class S3Server:
             return self._build_refusal(DwError("gateway.failed", "internal error"), request.raw_path, headers, record)
 
     def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
-        is_closed = self.admission() is Admission.CLOSED
+        is_closed = self.admission() is Admission.CLOSED and not is_trial(request.method, headers)
         if is_closed and not is_minio_endpoint(request.method, request.raw_path, headers, self._options):
             raise _build_out_of_service_error()
 
@@ -331,7 +331,7 @@ class S3Server:
             return await self._serve_minio_endpoint(target, headers, body, record)
         site = parse_website_head(record.method, target, headers, self._options.website_domain)
         head = site or normalize_head(self._objects, parse_head(record.method, target, headers, self._options.domains))
-        if TRIAL_HEADER in headers:
+        if is_trial(record.method, headers):
             record.operation = ENDPOINT_OPERATION
             self._authenticator.check_signing_region(head)
             return answer_trial(head)

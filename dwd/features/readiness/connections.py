@@ -18,7 +18,7 @@ from dwd.net.pki.host_names import covers_host, explain_invalid_period
 from dwd.net.pki.peers import load_certificate
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
-from dwd.regions.failover.core.inventory import ANY_REGION, SIGNED_FOR, WORKS
+from dwd.regions.failover.core.inventory import ANY_REGION, NO_ANSWER, SIGNED_FOR, WORKS
 from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.config.values import Address
 
@@ -45,7 +45,7 @@ async def try_connections(context: FeatureContext) -> dict[str, str]:
             async with asyncio.timeout(TRIAL_SECONDS):
                 return await _send_request(address, place, context.clock.unix_ms())
         except TimeoutError:
-            return "no answer in time"
+            return NO_ANSWER
         except (OSError, EOFError, asyncio.LimitOverrunError) as error:
             return "the TLS handshake fails" if isinstance(error, ssl.SSLError) else "the connection fails"
 
@@ -73,5 +73,6 @@ async def _send_request(address: str, place: ServerAddress, now_unix_ms: int) ->
     finally:
         writer.close()
     code = status.partition(" ")[2].partition(" ")[0]
-    is_resting = code == "503"  # a node that is failed over or busy says nothing about the other nodes
-    return WORKS if is_resting or f"{TRIAL_HEADER}: /{BUCKET}" in headers else f"S3 answers {code}"
+    if f"{TRIAL_HEADER}: /{BUCKET}" in headers:
+        return WORKS
+    return NO_ANSWER if code == "503" else f"S3 answers {code}"

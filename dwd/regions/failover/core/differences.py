@@ -20,6 +20,7 @@ from dwd.regions.failover.core.inventory import (
     CHANNELS,
     CONNECTIONS,
     DEFAULTS,
+    NO_ANSWER,
     NO_FACTOR,
     NOTIFICATIONS,
     PROVIDER_FACTOR,
@@ -160,18 +161,19 @@ def _compare_settings(
 def _compare_connections(
     direction: Direction, wanted: Mapping[str, str], present: Mapping[str, str]
 ) -> Iterator[Finding]:
-    """Yields a warning for each cause for which the target fails clients that the source serves."""
+    """Yields a warning for each cause for which the target fails clients that the source may serve."""
     source, target, has_tls = direction.source.name, direction.target.name, "https://" in present
     is_behind_proxy = not has_tls and direction.target.s3_url.startswith("https:")
     failing: dict[tuple[str, str], list[str]] = {}
-    for way in sorted(way for way, outcome in wanted.items() if outcome == WORKS):
+    for way in sorted(way for way, outcome in wanted.items() if outcome in {WORKS, NO_ANSWER}):
         outcome = present.get(way.replace("https:", "http:") if is_behind_proxy else way)
         if WORKS in {outcome, way.startswith(SIGNED_FOR) and present.get(ANY_REGION)}:
             continue
         if way.startswith("https:") and not (has_tls or is_behind_proxy):
             outcome = "it has no TLS certificate"
-        is_about_tls = way.startswith("https:") and outcome is not None
+        is_about_tls = way.startswith("https:") and outcome not in {None, NO_ANSWER}
         command = "dwctl certificate set CHAIN KEY" if is_about_tls else "dwctl config show --changed"
+        command = "dwctl status" if outcome == NO_ANSWER else command
         failing.setdefault((outcome or "its settings differ", command), []).append(way)
     for (cause, command), ways in failing.items():
         problem = f"{target} fails requests that {source} serves ({join_first_few(ways)}): {cause}"

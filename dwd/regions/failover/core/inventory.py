@@ -21,6 +21,7 @@ NO_FACTOR, TOTP_FACTOR, PROVIDER_FACTOR = "none", "totp", "provider"
 CONNECTIONS = "connections"
 """The section that maps each way in which clients can connect to WORKS, or to the cause of its failure."""
 WORKS, SIGNED_FOR, ANY_REGION = "works", "signed for ", "signed for any region"
+NO_ANSWER = "S3 is too busy to answer, or still being set up"
 SECTIONS_BYTES_MAX = 320 * KIB
 """The size limit for `Inventory.sections`.
 

@@ -20,7 +20,7 @@ from dwd.features.readiness.collection import digest_entry
 from dwd.regions.accounts.messages import KeyState, KeyStates, OfferAccounts
 from dwd.regions.failover.core import differences, obstacles
 from dwd.regions.failover.core.health_matrix import Matrix
-from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
+from dwd.regions.failover.core.inventory import NO_ANSWER, Direction, Inventory, limit_size
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.unplanned import FenceKind
 from tests.support.fakes.meta_nodes import soon
@@ -94,6 +94,12 @@ def test_target_must_serve_each_way_that_works_in_the_source(way, target, s3_url
     source = build(connections={way: "works", "http://broken.test": "the connection fails"})
     findings = compare(source, build(connections=target), Direction(EU, replace(US, s3_url=s3_url)))
     assert findings == ([f"warning us: {command}"] if command else [])
+
+
+def test_trial_without_an_answer_does_not_make_a_standby_ready() -> None:
+    busy, plain = build(connections={"https://": NO_ANSWER}), build(connections={"http://": "works"})
+    assert compare(busy, plain) == ["warning us: dwctl certificate set CHAIN KEY"]
+    assert compare(build(connections={"https://": "works"}), busy) == ["warning us: dwctl status"]
 
 
 def test_equivalent_configuration_is_no_finding() -> None:
