@@ -391,8 +391,8 @@ class Settings:
     def _restore_settings(self, control: SavedControl) -> Iterator[ControlCommand]:
         edits, classes = [], {setting.name for setting in CLASS_PLACES.values()}
         for name, value in self._filter_restorable(control.settings):
-            if name in classes and self._view.topology().setting(name):
-                continue
+            if (name in classes or _is_node_setting(name)) and self._view.topology().setting(name):
+                continue  # this cluster's clients may rely on its own value, such as a newer certificate
             if name in classes and is_remote_tier(value):
                 self.notes.append(
                     f"{name} falls back to this cluster's devices: its remote tier belongs to the original cluster"
@@ -416,7 +416,7 @@ class Settings:
         the same reason, it keeps its own node settings.
         """
         for name, value in settings:
-            if self._spec.drill and name in CATALOGUE and CATALOGUE[name].is_in_node_file:
+            if self._spec.drill and _is_node_setting(name):
                 continue
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
@@ -527,3 +527,7 @@ def _limit_to_bucket(document: bytes) -> bytes:
     holds = tuple(replace(rule, everywhere=False) for rule in saved.holds)
     retentions = tuple(replace(rule, everywhere=False) for rule in saved.retentions)
     return encode_classification(replace(saved, holds=holds, retentions=retentions))
+
+
+def _is_node_setting(name: str) -> bool:
+    return name in CATALOGUE and CATALOGUE[name].is_in_node_file
