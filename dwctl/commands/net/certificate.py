@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.cluster.settings.changes import ReasonOption, change_settings
+from dwctl.commands.cluster.settings.changes import ReasonOption, apply_change, confirm_plan
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import format_utc, table
@@ -32,14 +32,19 @@ def set_(
     """
     try:
         request = client.settings_pb.StoreTlsCertificateRequest(
-            chain=read_keys(chain).decode(), private_key=read_keys(key).decode()
+            chain=read_keys(chain).decode(), private_key=read_keys(key).decode(), dry_run=True
         )
+    except UnicodeDecodeError:
+        raise InvalidArgument("certificate.unusable", "a file is not text", hint="pass two PEM files") from None
     except OSError as error:
         message = f"cannot read {error.filename or 'the files'}: {error.strerror}"
         raise InvalidArgument("certificate.unusable", message, hint="pass two PEM files") from None
+    plan = client.ask(client.settings.StoreTlsCertificate, request).plan
+    is_confirmed = confirm_plan(sink, plan, yes=yes)
+    request.dry_run = False
     stored = client.change(client.settings.StoreTlsCertificate, request)
     change = client.settings_pb.SettingsChangeRequest(wishes=stored.wishes, reason=reason)
-    change_settings(client, sink, change, yes=yes)
+    apply_change(client, sink, change, plan if is_confirmed else None)
     if any(wish.name == "tls.s3_plain_too" for wish in stored.wishes):
         sink.note("once all clients use HTTPS: dwctl settings set tls.s3_plain_too false")
 

@@ -202,6 +202,7 @@ def invite(
     if model is None:
         hint = "first run `dwctl node open ADDRESS`, with the address at which they reach this one"
         raise Conflict("node.not_open", "other machines cannot reach this store", hint=hint)
+    _require_shared_certificate(client)
     request = client.pb.CreateJoinTokenRequest(minutes=minutes)
     replies = [client.change(client.stub.CreateJoinToken, request) for _ in range(nodes)]
     s3 = model.s3 if _is_loopback(model.s3) else f":{model.s3.rpartition(':')[2]}"
@@ -209,6 +210,19 @@ def invite(
     invitations = [as_document(reply) | {"command": line} for reply, line in zip(replies, commands, strict=True)]
     sink.print_result({"invitations": invitations}, "\n\n".join(commands))
     sink.note(f"each command joins one machine; run it there before {format_utc(replies[0].expires_unix_ms)}")
+
+
+def _require_shared_certificate(client: Client) -> None:
+    """Raises Conflict if S3 serves TLS only from a node's own files, because a new node would refuse its clients."""
+    rows = client.ask(client.stub.ListSettings, client.pb.ListSettingsRequest()).settings
+    files = {row.key: row.value for row in rows if row.section == "tls" and not row.is_default}
+    if "s3_certificate" not in files:
+        return
+    stored = client.ask(client.settings.ListTlsCertificates, client.settings_pb.ListTlsCertificatesRequest())
+    if not any(each.in_use for each in stored.certificates):
+        command = shlex.join(("dwctl", "certificate", "set", files["s3_certificate"], files.get("s3_key", "KEY")))
+        message = "S3's certificate is in this node's files, so a new node would refuse clients that use TLS"
+        raise Conflict("node.certificate_not_shared", message, hint=f"first run `{command}`")
 
 
 def _is_loopback(address: str) -> bool:

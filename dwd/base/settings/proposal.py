@@ -37,11 +37,19 @@ class Effect:
 
 
 class Proposal:
-    """A proposed settings change. `edits` maps keys to new values, and an empty value removes its key."""
+    """A proposed settings change. `edits` maps keys to new values, and an empty value removes its key.
+
+    `new_chain` is the certificate chain that the edits name, in PEM, if the cluster does not store it yet.
+    """
 
     def __init__(
-        self, catalogue: Mapping[str, AnySetting], stored: Mapping[str, str], edits: Mapping[str, str]
+        self,
+        catalogue: Mapping[str, AnySetting],
+        stored: Mapping[str, str],
+        edits: Mapping[str, str],
+        new_chain: str = "",
     ) -> None:
+        self.new_chain = new_chain
         self.edits = {key: text for key, text in sorted(edits.items()) if text != stored.get(key, "")}
         self.before, self.after = Texts(stored), Texts({**stored, **self.edits})
         self._catalogue = catalogue

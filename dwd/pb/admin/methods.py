@@ -1546,9 +1546,9 @@ class AdminMethods(ABC):
         'Stops drills and reverts the faults that they injected. Errors: NotFound.\n\njob: The job of the drill to stop. Empty stops all drills.'
         return self._call('drills', 'Drills', 'StopDrills', {'job': job}, changing=True)
 
-    def store_tls_certificate(self, *, chain: str | None = None, private_key: str | None = None) -> settings_pb2.StoredS3Certificate:
-        "Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings. Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).\n\nchain: The certificate chain in PEM, with the server's certificate first.\n\nprivate_key: The private key in PEM, without a password."
-        return self._call('settings', 'ClusterSettings', 'StoreTlsCertificate', {'chain': chain, 'private_key': private_key}, changing=True)
+    def store_tls_certificate(self, *, chain: str | None = None, private_key: str | None = None, dry_run: bool | None = None) -> settings_pb2.StoredS3Certificate:
+        "Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings. Errors: InvalidArgument (the certificate is not valid now or would lock out clients, or the key does not fit).\n\nchain: The certificate chain in PEM, with the server's certificate first.\n\nprivate_key: The private key in PEM, without a password.\n\ndry_run: If true, checks the certificate and plans the change, but stores nothing."
+        return self._call('settings', 'ClusterSettings', 'StoreTlsCertificate', {'chain': chain, 'private_key': private_key, 'dry_run': dry_run}, changing=True)
 
     def sync_regions(self, *, bucket: str | None = None, region: str | None = None, next: str | None = None) -> geo_pb2.CompareRegionsReply:
         'Compares regions like VerifyRegions, and resends the changes that are missing on either side.\n\nbucket: The bucket to compare. Empty means all.\n\nregion: The region to compare with. Empty means all.'

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from dwd.base.errors import Conflict
+from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import settings_pb2 as pb
 from tests.support.cli.scripted_node import Node, Ran
 
@@ -77,6 +79,42 @@ def test_only_the_plan_that_was_shown_is_carried_out(dwctl: Dwctl, node: Node, w
     node.answers["ChangeSettings"] = Conflict("settings.changed", "bob was faster")
     ran = dwctl(*words)
     assert (ran.code, ran.err.startswith(LINE), node.asked[-1][1].if_version) == (8, True, 4)
+
+
+@pytest.mark.usefixtures("person")
+def test_tier_is_confirmed_at_a_terminal_with_the_plan_in_any_format(
+    dwctl: Dwctl, node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node.answers["PlanSettings"].effects.add(name="blocks.tier")
+    assert dwctl("settings", "set", "blocks.tier", "enterprise").err == ""  # a script is not asked
+    monkeypatch.setattr("dwctl.commands.cluster.settings.changes.can_ask", lambda: True)
+    ran = dwctl("settings", "set", "blocks.tier", "enterprise", "--json")
+    assert (ran.err.startswith(LINE), "Continue?" in ran.err, ran.document["version"]) == (True, True, 5)
+
+
+def test_certificate_is_stored_only_after_the_confirmation(dwctl: Dwctl, node: Node, tmp_path: Path) -> None:
+    (file := tmp_path / "s3.pem").write_text("PEM")
+    plan = pb.SettingsChange(base_version=4, changes=True, risks=["Clients that connect to a.test may be locked out."])
+    node.answers["StoreTlsCertificate"] = pb.StoredS3Certificate(plan=plan)
+    assert dwctl("certificate", "set", str(file), str(file)).code
+    assert (node.changed, node.asked[-1][1].dry_run) == ([], True)
+    assert dwctl("certificate", "set", str(file), str(file), "--yes").code == 0
+    assert node.changed == ["StoreTlsCertificate", "ChangeSettings"]
+    assert (node.asked[-2][1].dry_run, node.asked[-1][1].if_version) == (False, 4)
+
+
+def test_no_node_is_invited_while_the_certificate_is_only_in_files(dwctl: Dwctl, node: Node) -> None:
+    files = [{"section": "tls", "key": f"s3_{name}", "value": f"/certs/{name}"} for name in ("certificate", "key")]
+    node.answers |= {
+        "ClusterStatus": admin_pb2.ClusterStatusReply(nodes=[{"grpc": "10.0.0.1:7400", "s3": "10.0.0.1:9000"}]),
+        "ListSettings": admin_pb2.ListSettingsReply(settings=files),
+        "ListTlsCertificates": pb.ListTlsCertificatesReply(),
+        "CreateJoinToken": admin_pb2.CreateJoinTokenReply(token="dwd1.x"),
+    }
+    assert "dwctl certificate set /certs/certificate /certs/key" in dwctl("node", "invite", "/srv/a").err
+    assert node.changed == []
+    node.answers["ListTlsCertificates"].certificates.add(in_use=True)
+    assert "--join dwd1.x" in dwctl("node", "invite", "/srv/a").out
 
 
 def test_nodes_are_named_when_they_did_not_confirm(dwctl: Dwctl, node: Node) -> None:

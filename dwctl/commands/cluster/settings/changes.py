@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import Output, confirm
+from dwctl.output import Output, can_ask, confirm, print_stderr
 from dwctl.session import Client, as_document
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import settings_pb2
 
+TIER_SETTING = "blocks.tier"
 NODES_NAMED = 10
 VERSION_MAX = (1 << 63) - 1
 
@@ -32,11 +33,7 @@ def change_settings(
     dry_run: bool = False,
     yes: bool = False,
 ) -> None:
-    """Applies a settings change. Raises DwError.
-
-    Asks for confirmation if `question` is given, or if the cluster reports effects that a rollback cannot undo, or
-    that may lock out clients. After a confirmation, the change is rejected if the settings have changed since.
-    """
+    """Plans a settings change, has it confirmed, and applies it. Raises DwError."""
     plan = client.ask(client.settings.PlanSettings, request)
     if dry_run or not plan.changes:
         last = (
@@ -46,15 +43,40 @@ def change_settings(
         )
         sink.print_result(as_document(plan), "\n".join((*_describe_plan(plan), last)))
         return
-    asks = bool(question or plan.dangers or plan.risks)
-    if asks:
-        sink.note("\n".join(_describe_plan(plan)))
-        confirm(question or "Continue?", yes=yes)
-        request.if_version = plan.base_version
+    is_confirmed = confirm_plan(sink, plan, question=question, yes=yes)
+    apply_change(client, sink, request, plan if is_confirmed else None)
+
+
+def confirm_plan(sink: Output, plan: settings_pb2.SettingsChange, *, question: str = "", yes: bool) -> bool:
+    """Shows the plan and asks, if it needs that. Returns whether it did. Raises SafetyRefused.
+
+    It needs that if `question` is given, if a rollback cannot undo its effects, or if it may lock out clients. A change
+    of the tier needs it only at a terminal.
+    """
+    must_ask = bool(question or plan.dangers or plan.risks)
+    if not (must_ask or (can_ask() and any(effect.name == TIER_SETTING for effect in plan.effects))):
+        return False
+    text = "\n".join(_describe_plan(plan))
+    if can_ask() and not yes:
+        print_stderr(f"{text}\n")  # like the question, in every output format
+    else:
+        sink.note(text)
+    confirm(question or "Continue?", yes=yes)
+    return True
+
+
+def apply_change(
+    client: Client,
+    sink: Output,
+    request: settings_pb2.SettingsChangeRequest,
+    confirmed: settings_pb2.SettingsChange | None,
+) -> None:
+    """Applies a change. It is rejected if the settings have changed since the `confirmed` plan. Raises DwError."""
+    if confirmed is not None:
+        request.if_version = confirmed.base_version
     applied = client.change(client.settings.ChangeSettings, request)
-    sink.print_result(
-        as_document(applied), "\n".join((*(() if asks else _describe_plan(applied)), *_describe_outcome(applied)))
-    )
+    effects = _describe_plan(applied) if confirmed is None else ()
+    sink.print_result(as_document(applied), "\n".join((*effects, *_describe_outcome(applied))))
 
 
 def format_scoped_name(name: str, scope: str) -> str:

@@ -6,14 +6,12 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.cluster.settings.changes import ReasonOption, change_settings
+from dwctl.commands.cluster.settings.changes import TIER_SETTING, ReasonOption, change_settings
 from dwctl.jobs import DryRunFlag
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
 from dwd.base.policy import TIERS
-
-TIER_SETTING = "blocks.tier"
 
 app = typer.Typer(
     name="tier", help="Show or set the customer tier, which determines setting defaults.", no_args_is_help=True

@@ -89,7 +89,8 @@ def set_(
 ) -> None:
     """Change settings atomically, and report which nodes applied them.
 
-    Prompts for confirmation only if a change may lock out clients, or has effects that a rollback cannot undo.
+    Prompts for confirmation only if a change may lock out clients, has effects that a rollback cannot undo, or sets
+    the tier.
     """
     pairs = _parse_pairs(values)
     request = client.settings_pb.SettingsChangeRequest(reason=reason, if_version=if_version)

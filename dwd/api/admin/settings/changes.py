@@ -75,7 +75,9 @@ async def change(context: AdminContext, requested: Collection[SettingEdit], *, b
     await apply_plan(context, lambda snapshot: plan_edits(context, requested, snapshot), by=by)
 
 
-def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapshot: Snapshot) -> Plan:
+def plan_edits(
+    context: AdminContext, requested: Collection[SettingEdit], snapshot: Snapshot, new_chain: str = ""
+) -> Plan:
     """Validates the edits and returns their plan.
 
     Raises InvalidArgument settings.twice or settings.ineffective, and the errors of `check_edits`.
@@ -84,17 +86,17 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
     if twice := [edit.key for edit in requested if edits[edit.key] != edit.value]:
         message = f"{format_setting_key(context, twice[0])} is specified twice"
         raise InvalidArgument("settings.twice", message, hint="specify it only once")
-    proposal = check_edits(context, edits, snapshot)
+    proposal = check_edits(context, edits, snapshot, new_chain)
     proposal.require_effective()
     return Plan(version=snapshot.version, proposal=proposal)
 
 
-def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
+def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot, new_chain: str = "") -> Proposal:
     """Checks the edits against other settings, the features' rules and the cluster's state.
 
     Raises Conflict meta.version_needed, InvalidArgument settings.contradiction, or the error of the check that fails.
     """
-    proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
+    proposal = Proposal(CATALOGUE, snapshot.texts(), edits, new_chain)
     require_supported(proposal.edits, context.meta.version(CONTROL_GROUP))
     proposal.require_consistent()
     for feature_check in SETTINGS_CHECKS.load_all():

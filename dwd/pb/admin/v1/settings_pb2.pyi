@@ -540,19 +540,23 @@ class StoreTlsCertificateRequest(_message.Message):
 
     CHAIN_FIELD_NUMBER: _builtins.int
     PRIVATE_KEY_FIELD_NUMBER: _builtins.int
+    DRY_RUN_FIELD_NUMBER: _builtins.int
     chain: _builtins.str
     """The certificate chain in PEM, with the server's certificate first."""
     private_key: _builtins.str
     """The private key in PEM, without a password."""
+    dry_run: _builtins.bool
+    """If true, checks the certificate and plans the change, but stores nothing."""
     def __init__(
         self,
         *,
         chain: _builtins.str = ...,
         private_key: _builtins.str = ...,
+        dry_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "private_key", b"private_key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chain", b"chain", "dry_run", b"dry_run", "private_key", b"private_key"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -564,20 +568,26 @@ class StoredS3Certificate(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     WISHES_FIELD_NUMBER: _builtins.int
+    PLAN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     @_builtins.property
     def wishes(self) -> _containers.RepeatedCompositeFieldContainer[Global___SettingWish]:
         """The settings that serve the certificate, and keep plain HTTP if it is served now."""
+
+    @_builtins.property
+    def plan(self) -> Global___SettingsChange:
+        """What `wishes` would change."""
 
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         wishes: _abc.Iterable[Global___SettingWish] | None = ...,
+        plan: Global___SettingsChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["plan", b"plan"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "wishes", b"wishes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "plan", b"plan", "wishes", b"wishes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

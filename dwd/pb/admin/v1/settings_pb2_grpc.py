@@ -119,7 +119,7 @@ class ClusterSettingsServicer:
 
     def StoreTlsCertificate(self, request, context):
         """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
-        Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+        Errors: InvalidArgument (the certificate is not valid now or would lock out clients, or the key does not fit).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -50,7 +50,7 @@ class ClusterSettingsStub:
     """
     StoreTlsCertificate: _grpc.UnaryUnaryMultiCallable[_settings_pb2.StoreTlsCertificateRequest, _settings_pb2.StoredS3Certificate]
     """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
-    Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+    Errors: InvalidArgument (the certificate is not valid now or would lock out clients, or the key does not fit).
     """
     ListTlsCertificates: _grpc.UnaryUnaryMultiCallable[_settings_pb2.ListTlsCertificatesRequest, _settings_pb2.ListTlsCertificatesReply]
     """Lists the stored certificates for S3."""
@@ -76,7 +76,7 @@ class ClusterSettingsAsyncStub(ClusterSettingsStub):
     """
     StoreTlsCertificate: _aio.UnaryUnaryMultiCallable[_settings_pb2.StoreTlsCertificateRequest, _settings_pb2.StoredS3Certificate]  # type: ignore[assignment]
     """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
-    Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+    Errors: InvalidArgument (the certificate is not valid now or would lock out clients, or the key does not fit).
     """
     ListTlsCertificates: _aio.UnaryUnaryMultiCallable[_settings_pb2.ListTlsCertificatesRequest, _settings_pb2.ListTlsCertificatesReply]  # type: ignore[assignment]
     """Lists the stored certificates for S3."""
@@ -135,7 +135,7 @@ class ClusterSettingsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_settings_pb2.StoredS3Certificate, _abc.Awaitable[_settings_pb2.StoredS3Certificate]]:
         """Stores a certificate for S3, with its key sealed. To serve it, pass the reply's `wishes` to ChangeSettings.
-        Errors: InvalidArgument (the certificate is not valid now, or the key does not fit).
+        Errors: InvalidArgument (the certificate is not valid now or would lock out clients, or the key does not fit).
         """
 
     @_abc_1.abstractmethod

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import ssl
+from collections.abc import Callable
+from functools import partial
 
 from cryptography import x509
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.s3_certificates import CERTIFICATE_ID, S3_CERTIFICATES, S3Certificate, find_certificate
+from dwd.api.admin.settings.changes import Plan, make_plan, plan_edits
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
+from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.replicated.records import ReplicatedRecords
 from dwd.net.http.tls import load_chain_and_key, new_server_context
 from dwd.net.pki.credentials import certificate_pem
@@ -24,19 +28,26 @@ CERTIFICATES_MAX = 64
 """Beyond this number, those that expire first are deleted."""
 
 
-async def store_certificate(context: AdminContext, request: pb.StoreTlsCertificateRequest) -> pb.StoredS3Certificate:
-    """Stores the certificate, and returns the change of settings that serves it. Raises InvalidArgument, Conflict."""
+async def store_certificate(
+    context: AdminContext, request: pb.StoreTlsCertificateRequest, describe: Callable[[Plan], pb.SettingsChange]
+) -> pb.StoredS3Certificate:
+    """Stores the certificate if S3 can serve it, and returns the change that does. Raises as `plan_edits` does."""
     chain = _parse_chain(request, context.clock.unix_ms())
     pem = b"".join(map(certificate_pem, chain))  # leaves out a key that the same file may hold
     name = hashlib.sha256(pem).digest()[:ID_BYTES].hex()
+    wishes = {CERTIFICATE_ID: name} | ({"tls.s3_plain_too": "true"} if context.s3().scheme == "http" else {})
+    edits = [SettingEdit(key=key, value=value) for key, value in wishes.items()]
+    plan = await make_plan(context, partial(plan_edits, context, edits, new_chain=pem.decode()))
+    reply = pb.StoredS3Certificate(
+        id=name, wishes=[pb.SettingWish(name=key, value=value) for key, value in wishes.items()], plan=describe(plan)
+    )
+    if request.dry_run:
+        return reply
     records = ReplicatedRecords(S3_CERTIFICATES, meta=context.meta, clock=context.clock, ring=context.keyring())
     await records.put(name, S3Certificate(chain=pem.decode()), secret=request.private_key.encode())
     for old in list_certificates(context).certificates[CERTIFICATES_MAX:]:
         if not old.in_use and old.id != name:
             await records.remove(old.id)
-    reply = pb.StoredS3Certificate(id=name, wishes=[pb.SettingWish(name=CERTIFICATE_ID, value=name)])
-    if context.s3().scheme == "http":
-        reply.wishes.add(name="tls.s3_plain_too", value="true")
     return reply
 
 

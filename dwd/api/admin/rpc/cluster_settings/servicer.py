@@ -85,7 +85,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
     async def StoreTlsCertificate(
         self, request: pb.StoreTlsCertificateRequest, context: Context
     ) -> pb.StoredS3Certificate:
-        return await certificates.store_certificate(self._context, request)
+        return await certificates.store_certificate(self._context, request, self._describe_plan)
 
     async def ListTlsCertificates(
         self, request: pb.ListTlsCertificatesRequest, context: Context
