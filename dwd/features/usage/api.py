@@ -10,11 +10,13 @@ from functools import cache, partial
 from dwd.api.admin.profiles import resolve_scheme
 from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.features.context import FeatureContext
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import SumFolders
 from dwd.meta.core.shard.ranges import prefix_end
@@ -33,7 +35,7 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         self._context, self._meta = context, context.meta
 
     async def ListBucketUsage(self, request: pb.ListBucketUsageRequest, context: Context) -> pb.UsagePage:
-        await self._meta.refresh_view(deadline=self._context.deadline())
+        await self._require_counters()
         peer = peer_of(context)
         scope = scope_of(self._meta.view, peer.name, peer.key)
         rows = [self._find_bucket(request.bucket, scope)] if request.bucket else await self._list_buckets(request.after)
@@ -54,6 +56,7 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         return page
 
     async def ListFolderUsage(self, request: pb.ListFolderUsageRequest, context: Context) -> pb.UsagePage:
+        await self._require_counters()
         bucket, start = self._find_bucket(request.bucket).name, request.prefix.encode()
         try:
             first = max(start, bytes.fromhex(request.after))
@@ -64,6 +67,12 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         return pb.UsagePage(
             entries=[pb.SpaceUsage(**asdict(folder)) for folder in page.folders], next_after=page.next.hex()
         )
+
+    async def _require_counters(self) -> None:
+        """Raises Conflict while shards of release 1.5 may answer. They report old versions as current objects."""
+        await self._meta.refresh_view(deadline=self._context.deadline())
+        if self._meta.version(CONTROL_GROUP) < gates.OLD_VERSION_COUNTS:
+            raise version_needed_error("`dwctl du`", gates.OLD_VERSION_COUNTS)
 
     def _find_bucket(self, name: str, scope: Sequence[str] = ()) -> BucketRow:
         if (row := self._meta.view.bucket(name)) is None or not is_bucket_in_scope(scope, name):
