@@ -196,7 +196,7 @@ def test_quota_is_shown_and_enforced_and_access_is_logged(company, ann, key):
     own.put_bucket_logging(Bucket="anns", BucketLoggingStatus={"LoggingEnabled": target})
     assert ann.send("PUT", "/ui/buckets/anns/upload?key=a", b"1").status == 204
     assert "quota" in ann.send("PUT", "/ui/buckets/anns/upload?key=b", b"1").json["message"]
-    assert "1 of 1 objects" in ann.get("/ui/buckets/anns").text
+    assert "1 of 1 object versions" in ann.get("/ui/buckets/anns").text
     assert re.search(r"B of 1(\.0+)? GiB", ann.get("/ui/buckets").text)
 
     def read_logs():
