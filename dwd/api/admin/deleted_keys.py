@@ -77,7 +77,7 @@ class DeletedKeys:
             await self._add_entry(key_id, secret, revoke=revoke)
         except (Busy, Conflict, Corrupt, NoSpace, VersionRefused) as error:
             _log.warning(
-                "cannot remember a deleted key", key=key_id, error=error.message, hint="remove it from cluster files"
+                "cannot remember a deleted key", id=key_id, error=error.message, hint="remove it from cluster files"
             )
 
     async def _add_entry(self, key_id: str, secret: str, *, revoke: bool) -> None:

@@ -6,6 +6,7 @@ logs does not evict them. Child processes send their lines to the daemon with ea
 
 from __future__ import annotations
 
+import json
 import secrets
 from collections import deque
 from itertools import takewhile
@@ -16,7 +17,6 @@ from dwd.base.units import KIB
 
 LINE_BYTES_MAX = 32 * KIB
 SENT_BYTES_MAX = 64 * KIB
-TOO_LONG = b'{"event":"a line was too long to be kept"}'
 
 
 @frozen
@@ -43,7 +43,7 @@ class RecentLines:
 
     def add(self, line: str) -> None:
         encoded = line.encode(errors="replace")
-        stored = encoded if len(encoded) <= LINE_BYTES_MAX else TOO_LONG
+        stored = encoded if len(encoded) <= LINE_BYTES_MAX else _shorten(line)
         with self._lock:
             self._newest += 1
             self._lines.append((self._newest, stored))
@@ -103,3 +103,10 @@ def add_child_lines(new: NewLines, kind: str, pid: int) -> None:
     for buffer, batch in ((ALL, new.lines), (WARNINGS, new.warnings)):
         named = tuple(f'{{"process":"{kind}[{pid}]",{line[1:]}' for line in batch.lines)
         buffer.extend(Batch(lines=named, dropped=batch.dropped))
+
+
+def _shorten(line: str) -> bytes:
+    """Keeps the fields by which a reader selects a line."""
+    fields = json.loads(line)
+    kept = {name: str(fields[name])[:200] for name in ("timestamp", "level", "logger", "event") if name in fields}
+    return json.dumps(kept | {"hint": "the line is too long to be kept; see `journalctl -u dwd` on the node"}).encode()

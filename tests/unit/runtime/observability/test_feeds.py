@@ -12,6 +12,7 @@ import pytest
 import structlog
 
 from dwd.api.admin.rpc.feeds.local import read_local_feed
+from dwd.api.iam.minio.rpc import trace_route
 from dwd.api.s3.telemetry import AccessRecord, record_request
 from dwd.base.errors import Busy
 from dwd.base.feed_gaps import describe_gaps
@@ -92,13 +93,13 @@ def test_steps_descend_into_the_daemon_and_count_concurrent_work_once() -> None:
 def test_log_in_text_is_read_as_fields_without_secrets_and_keeps_old_warnings() -> None:
     logs.configure(stream=io.StringIO(), as_json=False)
     log, clock = structlog.get_logger("dwd.test"), ManualClock()
-    log.warning("needle", hint="act", key="john", error="john: Signature=abc")
+    log.warning("needle", hint="act", key="john", url="/?Signature=abc")
     cursor = read_feed(clock, logs={}).cursor
     for number in range(50):
         log.info("hay", number=number)
     (line,) = read_feed(clock, logs={"level": "warning"}).lines
     assert (line.event, line.hint) == ("needle", "act")
-    assert dict(line.fields) == {"key": REDACTED, "error": f"{REDACTED}: Signature={REDACTED}"}
+    assert dict(line.fields) == {"key": REDACTED, "url": f"/?Signature={REDACTED}"}
     page = read_feed(clock, cursor, logs={})
     assert page.missed + len(page.lines) == 50 > page.missed > 0
 
@@ -110,3 +111,41 @@ def test_failing_node_is_named_once_and_every_loss_is_told() -> None:
         "n2 did not answer: refused",
         "missed 3 entries of n2, which came too fast",
     ]
+
+
+@pytest.mark.parametrize(
+    ("fields", "shown"),
+    [
+        ({"object": "john"}, {"object": REDACTED}),
+        ({"key": "a\\john", "error": "cannot read 'a\\\\john'"}, {"key": REDACTED, "error": REDACTED}),
+        ({"key": "john/smith", "error": "cannot read john/s..."}, {"key": REDACTED, "error": REDACTED}),
+        ({"key": "s", "error": "s3.slow_down"}, {"key": REDACTED, "error": "s3.slow_down"}),
+    ],
+)
+def test_log_hides_protected_names_in_every_spelling(fields: dict[str, str], shown: dict[str, str]) -> None:
+    logs.configure(stream=io.StringIO())
+    structlog.get_logger("dwd.test").info("failed", **fields)
+    assert [dict(line.fields) for line in read_feed(ManualClock(), logs={}).lines] == [shown]
+
+
+@pytest.mark.parametrize(("request_id", "count"), [("17AB", 1), ("john", 0), ("hunter", 0)])
+def test_request_id_does_not_match_what_the_log_hides(request_id: str, count: int) -> None:
+    logs.configure(stream=io.StringIO())
+    structlog.get_logger("dwd.test").info("access", request_id="17ab", key="john", url="/?Signature=hunter2")
+    assert len(read_feed(ManualClock(), logs={"request_id": request_id}).lines) == count
+
+
+def test_line_that_is_too_long_keeps_its_time_and_level(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(recent_lines, "LINE_BYTES_MAX", 500)
+    logs.configure(stream=io.StringIO())
+    structlog.get_logger("dwd.test").error("crashed", detail="x" * 500)
+    page = read_feed(ManualClock(), logs={"level": "error", "since_unix_ms": 1})
+    (line,) = page.lines
+    assert (line.event, line.unix_ms) == ("crashed", page.complete_since_unix_ms)
+    assert "too long" in line.hint
+
+
+def test_trace_for_mc_escapes_the_name_that_an_identity_provider_gave() -> None:
+    page = pb.FeedPage(requests=[pb.TracedRequest(interface="s3", unix_ms=1, user="oidc/corp/\x1b[2J")])
+    (entry,) = trace_route._describe_page(page, {}, 0)
+    assert entry["custom"] == {"user": "oidc/corp/\\x1b[2J"}

@@ -28,6 +28,8 @@ from dwd.runtime.turns import run_in_steps
 
 LINES_A_TURN = 50
 CHILDREN_SECONDS = 1.0
+_KEY_FIELDS = ("key", "object")
+"""The log fields that name an object."""
 HidesKeys = Callable[[str], bool]
 
 
@@ -98,21 +100,25 @@ def _parse_request(view: ControlView, line: str, hides_keys: HidesKeys) -> pb.Tr
 
 def _select_lines(lines: Iterable[str], wanted: pb.LogFilter, hides_keys: HidesKeys) -> Iterator[pb.LogLine | None]:
     """Yields None for a line that the filter rejects, so that the caller can pause between any lines."""
-    ranks = logging.getLevelNamesMapping()
+    ranks, request_id = logging.getLevelNamesMapping(), wanted.request_id.lower()
     for line in lines:
         fields = json.loads(line)
         is_selected = (
             ranks.get(fields.get("level", "info").upper(), logging.ERROR) >= ranks.get(wanted.level.upper(), 0)
             and _read_time_ms(fields) >= wanted.since_unix_ms
-            and wanted.request_id.lower() in line.lower()
+            and request_id in line.lower()
         )
-        yield _to_log_line(json.loads(redact_text(line)[0]), hides_keys) if is_selected else None
+        shown = _to_log_line(json.loads(redact_text(line)[0]), hides_keys) if is_selected else None
+        # A match in a redacted part would let the reader guess that part.
+        yield shown if shown and request_id in " ".join((shown.event, *shown.fields.values())).lower() else None
 
 
 def _to_log_line(fields: dict[str, Any], hides_keys: HidesKeys) -> pb.LogLine:
     texts = {name: _to_unicode(text if isinstance(text, str) else json.dumps(text)) for name, text in fields.items()}
-    if (key := texts.get("key")) and hides_keys(texts.get("bucket", "")):
-        texts |= {name: texts[name].replace(key, REDACTED) for name in ("key", "error") if name in texts}
+    if (keys := [name for name in _KEY_FIELDS if texts.get(name)]) and hides_keys(texts.get("bucket", "")):
+        texts |= dict.fromkeys(keys, REDACTED)
+        if " " in texts.get("error", ""):  # unlike a code, a message may have the key in any spelling
+            texts["error"] = REDACTED
     named = {name: texts.pop(name, "") for name in ("level", "logger", "process", "event", "hint")}
     others = {name: text for name, text in texts.items() if name not in {"timestamp", "node"}}
     return pb.LogLine(unix_ms=_read_time_ms(fields), fields=others, **named)

@@ -90,6 +90,7 @@ def _describe_page(page: pb.FeedPage, errors: dict[str, str], now_ms: int) -> It
             continue
         path = escape_invisible(f"/{request.bucket}/{request.key}" if request.key else f"/{request.bucket}")
         began, nanoseconds = _format_time(request.unix_ms - request.duration_us // 1_000), request.duration_us * 1_000
+        steps = {name: f"{us / 1_000}ms" for name, us in request.steps_us.items()}
         yield {
             "type": _S3,
             "nodename": page.node,
@@ -99,7 +100,7 @@ def _describe_page(page: pb.FeedPage, errors: dict[str, str], now_ms: int) -> It
             "dur": nanoseconds,
             "bytes": request.received_bytes + request.sent_bytes,
             "error": escape_invisible(request.reason or request.error),
-            "custom": {"user": request.user, **{name: f"{us / 1_000}ms" for name, us in request.steps_us.items()}},
+            "custom": {"user": escape_invisible(request.user), **steps},
             "http": {
                 "request": {"time": began, "method": request.method, "path": path, "client": request.address},
                 "response": {
