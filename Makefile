@@ -1,4 +1,4 @@
-# The one way to do things here. Works on a fresh clone with Python 3.11 or newer and make.
+# The one way to do things here. Works on a fresh clone with Python 3.15 and make.
 # `make help` lists the targets: `##@` starts a group, and `##` describes a target or continues its description.
 
 SHELL := /bin/bash
@@ -8,9 +8,9 @@ SHELL := /bin/bash
 
 VENV := .venv
 PY := $(VENV)/bin/python
-# The newest version, and of that the system's build: distributions optimise theirs, which pyenv does not by default.
-PYTHON ?= $(shell for name in $(foreach version,3.14 3.13 3.12 3.11 3,/usr/bin/python$(version) python$(version)); do \
-	"$$name" -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && { echo "$$name"; break; }; done)
+PYTHON ?= python3.15
+# Two of the clients in `make s3` have no wheels for a newer one.
+CLIENTS_PYTHON ?= python3.14
 READY := $(VENV)/.ready
 S3_VENV := .venv-s3
 S3_READY := $(S3_VENV)/.ready
@@ -34,7 +34,7 @@ IN_PARALLEL = $(PYTEST) --workers $(TEST_WORKERS)
 setup: $(READY) ## install dwd and its dependencies into .venv
 
 ldap: $(READY) ## add LDAP support to .venv
-## needs gcc, libldap-dev, libsasl2-dev and python3-dev
+## needs gcc, libldap-dev, libsasl2-dev and Python's headers
 	$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes --no-build-isolation -r requirements-ldap.lock
 
 run: $(READY) ## run six nodes with a live view; data stays in ./data
@@ -150,7 +150,7 @@ generated: $(READY)
 lock: ## resolve the dependencies into the lock files
 ## UPGRADE=1 upgrades all; ONLY="a b" upgrades those
 	scratch=$$(mktemp -d); trap 'rm -rf "$$scratch"' EXIT; \
-	$(PYTHON) -m venv "$$scratch" && "$$scratch/bin/pip" install --quiet pip-tools && \
+	$(PYTHON) -m venv "$$scratch" && "$$scratch/bin/pip" install --quiet packaging uv && \
 	"$$scratch/bin/python" tools/lock.py $(if $(UPGRADE),--upgrade) $(addprefix --upgrade-package=,$(ONLY))
 
 clean: ## remove environments, caches and dist/, but not ./data
@@ -201,7 +201,7 @@ sql-guard: $(READY) ## count the errors of the SQL injection detector
 	$(PY) -m tests.sql_corpus.rates $(if $(SQLMAP),--sqlmap "$(SQLMAP)")
 
 matrix: $(READY) ## test across Pythons, dependencies and file systems
-## ONLY="3.14 xfs" selects some
+## ONLY="lowest xfs" selects some
 	$(PY) -m tools.matrix $(if $(ONLY),--only $(ONLY))
 
 ##@ Simulation and fault injection
@@ -324,7 +324,7 @@ man: $(READY) ## write the man pages into dist/man
 # The locks are complete. Without --no-deps, an older pip looks for the newest release of a dependency with an extra.
 # Our own code is compiled here because many containers forbid Python to cache it: each start would do it again.
 $(READY): requirements.lock pyproject.toml
-	@test -n "$(PYTHON)" || { echo "Python 3.11 or newer with its venv module is needed (on Debian: apt-get install python3-venv)"; exit 1; }
+	@$(PYTHON) -c "import ensurepip" || { echo "Python 3.15 with its venv module is needed; PYTHON=PATH names it"; exit 1; }
 	test -x $(PY) || $(PYTHON) -m venv --clear $(VENV)
 	@echo "installing into $(VENV), which takes a minute or two"
 	$(PY) -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all: -r requirements.lock
@@ -334,7 +334,7 @@ $(READY): requirements.lock pyproject.toml
 
 # Clients of S3 and PostgreSQL, in an environment of their own: some are large, and they pin each other's versions.
 $(S3_READY): requirements-s3.lock tests/clients/javascript/package-lock.json | $(READY)
-	test -x $(S3_VENV)/bin/python || $(PYTHON) -m venv --clear $(S3_VENV)
+	test -x $(S3_VENV)/bin/python || $(CLIENTS_PYTHON) -m venv --clear $(S3_VENV)
 	@echo "installing clients into $(S3_VENV), which takes a minute or two"
 	$(S3_VENV)/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --require-hashes --only-binary :all: -r requirements-s3.lock
 	@if command -v npm > /dev/null; then mkdir -p $(S3_VENV)/javascript && \

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -29,8 +29,6 @@ CALL_SECONDS = 30.0
 STREAM_SECONDS = 3600.0
 TRUST_SECONDS = 5.0
 
-Answer = TypeVar("Answer")
-
 
 class AdminClient(Services):
     """A gRPC client that is connected to one node. If that node fails, a call is not retried on another node.
@@ -47,14 +45,18 @@ class AdminClient(Services):
         self.version = version
         self.cluster = cluster
 
-    def ask(self, method: Callable[..., Answer], request: object, *, seconds: float | None = CALL_SECONDS) -> Answer:
+    def ask[Answer](
+        self, method: Callable[..., Answer], request: object, *, seconds: float | None = CALL_SECONDS
+    ) -> Answer:
         """Makes a read-only unary call. Raises DwError."""
         try:
             return method(request, timeout=seconds)
         except grpc.RpcError as error:
             raise translate(error, changing=False, version=self.version) from error
 
-    def change(self, method: Callable[..., Answer], request: Any, *, seconds: float | None = CALL_SECONDS) -> Answer:
+    def change[Answer](
+        self, method: Callable[..., Answer], request: Any, *, seconds: float | None = CALL_SECONDS
+    ) -> Answer:
         """Makes a mutating call.
 
         Raises DwError, in particular OutcomeUnknown if no reply arrives. Raises Withheld in a dry run.
@@ -70,7 +72,7 @@ class AdminClient(Services):
             )
             raise
 
-    def stream(
+    def stream[Answer](
         self, method: Callable[..., Iterator[Answer]], request: object, *, seconds: float | None = STREAM_SECONDS
     ) -> Iterator[Answer]:
         """Makes a read-only streaming call. Raises DwError during iteration."""
@@ -143,7 +145,7 @@ def connect(context: ClusterContext, *, warned: set[str] | None = None) -> Itera
     raise diagnose_unreachable(addresses, identity)
 
 
-def _dial_nodes(context: ClusterContext, credentials: grpc.ChannelCredentials) -> Generator[Answering, None, None]:
+def _dial_nodes(context: ClusterContext, credentials: grpc.ChannelCredentials) -> Generator[Answering]:
     """Yields the nodes that respond. The context's first node gets its full timeout before any other is tried."""
     first = context.find_first_node(now_unix_ms())
     others = [node.grpc for node in context.nodes if node.grpc != first]

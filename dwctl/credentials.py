@@ -177,7 +177,7 @@ def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | N
 
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return None
     uris = names.get_values_for_type(x509.UniformResourceIdentifier)
     match = _IDENTITY.fullmatch(uris[0]) if len(uris) == 1 else None
@@ -197,7 +197,7 @@ def _find_issuer(certificate: x509.Certificate, authorities: list[x509.Certifica
     for authority in authorities:
         try:
             certificate.verify_directly_issued_by(authority)
-        except (ValueError, TypeError, InvalidSignature):
+        except ValueError, TypeError, InvalidSignature:
             continue
         return authority
     return None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dwctl.output import Output
 from dwctl.session import as_document
@@ -12,10 +12,8 @@ from dwd.base.escaping import escape_invisible
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-Entry = TypeVar("Entry", bound="Message")
 
-
-def print_key_list(
+def print_key_list[Entry: "Message"](
     sink: Output, read_page: Callable[[str], tuple[Iterable[Entry], str]], describe: Callable[[Entry], str]
 ) -> int:
     """Prints each entry as a line or document of its own, and returns how many there were.

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dwctl.output import Output
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -20,10 +20,8 @@ if TYPE_CHECKING:
 
 REFRESH_SECONDS = 1.0
 
-Answer = TypeVar("Answer")
 
-
-def poll_cluster(
+def poll_cluster[Answer](
     connect: Callable[[], AbstractContextManager[AdminClient]],
     ask: Callable[[AdminClient], Answer],
     *,
@@ -52,7 +50,7 @@ def poll_cluster(
         time.sleep(REFRESH_SECONDS)
 
 
-def print_and_skip_errors(sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
+def print_and_skip_errors[Answer](sink: Output, answers: Iterator[Answer | DwError]) -> Iterator[Answer]:
     """Yields the successful results in `answers`. Errors are printed instead of yielded."""
     for answer in answers:
         if isinstance(answer, DwError):
@@ -61,7 +59,9 @@ def print_and_skip_errors(sink: Output, answers: Iterator[Answer | DwError]) -> 
             yield answer
 
 
-def show(console: Console, answers: Iterator[Answer | DwError], draw: Callable[[Answer, int], RenderableType]) -> None:
+def show[Answer](
+    console: Console, answers: Iterator[Answer | DwError], draw: Callable[[Answer, int], RenderableType]
+) -> None:
     """Shows a page on the terminal, and redraws it for each new answer until the user interrupts.
 
     `draw` receives the answer and the number of lines available. While no node responds, the last page stays visible

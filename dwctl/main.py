@@ -222,7 +222,7 @@ def main() -> None:
         for stream in (sys.stdout, sys.stderr):  # what is left in them would fail again when Python ends
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
         sys.exit(PIPE_CLOSED)
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         sys.exit(INTERRUPTED)
     finally:
         gc.set_threshold(*thresholds)

@@ -86,7 +86,7 @@ def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
         with connected, _build_tls_context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as tls:
             peer_certificate = tls.getpeercert(binary_form=True)
             problem = _find_certificate_problem(address, peer_certificate, ours)
-            if problem is None and not tls.recv(1):  # Python 3.11.2 raises nothing at such an end
+            if problem is None and not tls.recv(1):  # the end may come without an error
                 problem = _build_refusal_result(address, ConnectionError(), ours)
     except TimeoutError:
         return _build_no_answer_result(address, "accepts connections but does not respond")

@@ -38,7 +38,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
         _record_attempt(cluster)
         renew(client, cluster, credentials, seconds=RENEW_SECONDS)
         _get_attempt_marker_path(cluster).unlink(missing_ok=True)
-    except (DwError, OSError):
+    except DwError, OSError:
         return
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
-from typing import TYPE_CHECKING, Annotated, Any, TypeAlias
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import admin_pb2
 
-Client: TypeAlias = "AdminClient"
+type Client = "AdminClient"
 """An alias of `AdminClient` that can be used without importing grpc.
 
 A command parameter with this type receives a `LazyClient`.

@@ -29,7 +29,7 @@ def update_trusted_cas(context: ClusterContext, received: bytes) -> bool:
         if merged == present:
             return False
         write_atomically(context.authority, merged.decode("ascii"), mode=0o600)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -97,7 +97,7 @@ def _iter_entries(chunks: Iterable[str]) -> Iterator[tuple[int, object]]:
                 break
             try:
                 entry, position = decoder.raw_decode(text, start)
-            except (ValueError, RecursionError):
+            except ValueError, RecursionError:
                 raise _make_line_error(line, "is not a JSON object") from None
             yield line, entry
             line += text.count("\n", start, position)

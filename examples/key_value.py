@@ -15,7 +15,7 @@ import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, Unavailable
 from dwd.base.exits import exit_code, report
@@ -32,7 +32,6 @@ from dwd.runtime.observability import logs
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.serial import ThreadLanes
 
-T = TypeVar("T")
 GROUP = GroupId(1)
 NODES = tuple(NodeId(number) for number in (1, 2, 3))
 SECONDS = 20.0
@@ -145,7 +144,7 @@ class Way:
         if (handler := self._handlers.get(node)) is not None and self._node in self._handlers:
             asyncio.get_running_loop().call_soon(handler.received, self._node, group, parcels)
 
-    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         if (handler := self._handlers.get(node)) is None:
             raise Unavailable("example.node_down", f"node {node} is down", hint="start it")
         async for item in handler.serve_snapshot(self._node, request):
@@ -229,7 +228,7 @@ class Store:
         found = (host.leader_node(GROUP) for host, _, _ in self._running.values())
         return next((node for node in found if node in self._running), None)
 
-    async def _ask(self, question: Callable[[Host, float], Awaitable[T]]) -> T:
+    async def _ask[T](self, question: Callable[[Host, float], Awaitable[T]]) -> T:
         """Ask the leader, whoever it is by then. Raises DeadlineExceeded."""
         deadline = self._clock.monotonic() + SECONDS
         while self._clock.monotonic() < deadline:

@@ -105,7 +105,7 @@ def _quiet_logs() -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, Any, None]:
+def pytest_runtest_makereport(item: pytest.Item, call: Any) -> Generator[None, Any]:
     outcome = yield
     report = outcome.get_result()
     if report.failed:

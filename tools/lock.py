@@ -2,7 +2,7 @@
 group; `requirements-s3.lock`, the clients of `make s3`; and `requirements-security.lock`, the tools of `make analyse`.
 `requirements-ldap.lock` has the extra of that name, which needs a compiler.
 
-Run it through `make lock`, which provides pip-tools. The files name no registry and no path: pip takes the packages
+Run it through `make lock`, which provides uv. The files name no registry and no path: pip takes the packages
 from wherever it is configured to, and the hashes hold whichever that is. `--runtime` prints the part that the daemon
 needs to run, for images; it asks the installed packages what they need, so the lock must be installed.
 """
@@ -26,6 +26,8 @@ ROOT = Path(__file__).resolve().parent.parent
 LOCK = ROOT / "requirements.lock"
 APART = ("s3", "security", "ldap")
 """These dependency groups and extras have a lock of their own."""
+PYTHONS = {"requirements-s3.lock": "3.14"}
+"""The locks that are not for this interpreter. pyproject.toml says why."""
 HEADER = "# Written by `make lock` from pyproject.toml; do not edit.\n"
 
 
@@ -48,17 +50,18 @@ def locks(pyproject: str) -> dict[Path, list[str]]:
 
 
 def compiled(wanted: list[str], lock: Path, *, upgrade: list[str]) -> str:
-    """pip-compile's answer, without the annotations that would name the scratch input. What `lock` pins already
-    stays as it is, unless `upgrade` holds pip-compile's options that ask for more.
+    """Returns uv's answer, without the annotations that would name the scratch input. What `lock` pins already
+    stays as it is, unless `upgrade` holds uv's options that ask for more.
     """
     with tempfile.TemporaryDirectory() as folder:
-        # pip-compile reads the pins of the file that it writes, and says on its error stream what it dropped of them.
+        # uv reads the pins of the file that it writes.
         scratch = Path(folder) / lock.name
         shutil.copy(lock, scratch)
         command = [
-            *(sys.executable, "-m", "piptools", "compile", "-", "--output-file", str(scratch)),
-            *("--generate-hashes", "--allow-unsafe", "--strip-extras", "--no-header", "--no-annotate", "--quiet"),
-            *("--no-emit-index-url", "--no-emit-find-links", "--no-emit-trusted-host", "--no-emit-options"),
+            *(sys.executable, "-m", "uv", "pip", "compile", "-", "--output-file", str(scratch)),
+            *("--generate-hashes", "--no-header", "--no-annotate", "--quiet", "--python", sys.executable),
+            *(("--python-version", PYTHONS[lock.name]) if lock.name in PYTHONS else ()),
+            *(() if "ldap" in lock.name else ("--only-binary", ":all:")),
             *upgrade,
         ]
         done = subprocess.run(command, input="\n".join(wanted), capture_output=True, text=True, check=False, cwd=ROOT)

@@ -159,7 +159,7 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
         cache = _ensure_cache_path(cluster, kinds)
         _refresh_cache(cluster, kinds, cache)
         return dict(json.loads(cache.read_text()))
-    except (DwError, OSError, ValueError):
+    except DwError, OSError, ValueError:
         return {}
 
 

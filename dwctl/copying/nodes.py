@@ -7,14 +7,13 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dwd.base.errors import DwError, Unavailable
 
 if TYPE_CHECKING:
     from dwctl.client import AdminClient
 
-A = TypeVar("A")
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """The pauses between retries, in seconds. Together they last longer than a Raft leader election."""
@@ -38,7 +37,7 @@ class Nodes:
         self._lock = threading.Lock()
         self._held: dict[int, tuple[AdminClient, ExitStack]] = {}
 
-    def call_with_retries(self, act: Callable[[AdminClient], A]) -> A:
+    def call_with_retries[A](self, act: Callable[[AdminClient], A]) -> A:
         """Calls `act`, which must be idempotent, and retries transient errors. Raises its last error, or Stopped."""
         for pause in PAUSES:
             try:

@@ -11,7 +11,7 @@ import mimetypes
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, BinaryIO, Protocol, TypeVar
+from typing import TYPE_CHECKING, BinaryIO, Protocol
 
 from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import md5_of, range_etag, read_chunks
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from dwctl.client import AdminClient
     from dwd.pb.admin.v1 import bulk_pb2
 
-M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
 """The part size of multipart uploads. A file larger than this is uploaded in parts.
@@ -191,7 +190,7 @@ class Sending:
         self._digest = hashlib.md5(usedforsecurity=False)
         self._failure: Exception | None = None
 
-    def send(self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
+    def send[M](self, client: AdminClient, method: Callable[..., Stored], head: M, wrap: Callable[[bytes], M]) -> str:
         """Streams the range and returns its ETag. A local read error takes precedence over the node's error."""
         try:
             reply = client.change(method, self._generate_messages(head, wrap), seconds=None)
@@ -202,7 +201,7 @@ class Sending:
         _require_matching_etag(reply.etag, self._digest.hexdigest())
         return self._digest.hexdigest()
 
-    def _generate_messages(self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
+    def _generate_messages[M](self, head: M, wrap: Callable[[bytes], M]) -> Iterator[M]:
         """Yields the request messages: `head`, then one message for each chunk of the file.
 
         gRPC would swallow a read error raised here, so the error is saved for `send` and the stream ends early. The

@@ -230,7 +230,7 @@ def fetch_http_status(address: str, path: str) -> int:
         try:
             connection.request("GET", path)
             return connection.getresponse().status
-        except (ConnectionResetError, http.client.HTTPException):  # a listener with a certificate hangs up
+        except ConnectionResetError, http.client.HTTPException:  # a listener with a certificate hangs up
             continue
         except OSError:
             break
@@ -342,7 +342,7 @@ def node_id(folder: DevFolder, name: str) -> str:
     """Returns the node's ID, or an empty string before it is initialized or has joined."""
     try:
         return str(json.loads((folder.identity_dir(name) / "identity.json").read_text())["node_id"])
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return ""
 
 
@@ -389,7 +389,7 @@ def read_recovery_epoch(folder: DevFolder) -> int:
     """Returns the recovery epoch in cluster.json, or 0. The epoch rises with each recovery from a lost quorum."""
     try:
         return int(json.loads(folder.cluster.read_text()).get("recovery_epoch", 0))
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return 0
 
 

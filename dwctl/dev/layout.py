@@ -186,7 +186,7 @@ def _apply_configured_addresses(folder: DevFolder, node: DevNode) -> DevNode:
     try:
         listen = tomllib.loads(read_text(folder.config(node.name))).get("listen", {})
         fields = {key: str(listen[key]) for key in ("grpc", "s3", "admin", "advertise") if listen.get(key)}
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return node
     return replace(node, **{"advertise": "", **fields})
 
@@ -195,7 +195,7 @@ def daemon_names(folder: DevFolder) -> list[str]:
     """Returns the nodes that are in the plan or have a PID file. It works even if the plan is damaged."""
     try:
         planned = [node.name for node in load_plan(folder).nodes]
-    except (NotFound, InvalidArgument):
+    except NotFound, InvalidArgument:
         planned = []
     strays = sorted(path.parent.name for path in folder.root.glob("*/dwd.pid"))
     return [*planned, *(name for name in strays if name not in planned)]

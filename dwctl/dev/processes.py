@@ -83,7 +83,7 @@ def live_pid(folder: DevFolder, name: str) -> int | None:
     try:
         pid = int(folder.pid_file(name).read_text())
         command = Path(f"/proc/{pid}/cmdline").read_bytes()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     is_this_node = str(folder.config(name).resolve()).encode() in command
     return pid if is_this_node and _read_state_letter(pid) not in {"Z", "X", ""} else None
@@ -108,7 +108,7 @@ def recover_pid_files(folder: DevFolder, names: list[str]) -> None:
 def _read_state_letter(pid: int) -> str:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return ""
 
 

@@ -158,7 +158,7 @@ class BucketPlanner:
         plan, client = self._plan, self._client
         try:
             translated = plan.translate_policy(json.loads(document or "{}"), of_bucket=True)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
             return
         plan.notes += [f"the policy of bucket {name} loses {what}" for what in translated.dropped]

@@ -212,9 +212,9 @@ def _translate_errors(path: Path, command: str) -> Iterator[None]:
         why = f"it lacks {error.args[0]}"
     except UnsupportedArchive as error:
         why = str(error)
-    except (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError):
+    except zipfile.BadZipFile, zlib.error, EOFError, RuntimeError:
         why = "it is not a ZIP archive, or is damaged or encrypted"
-    except (ValueError, TypeError, AttributeError, OverflowError):
+    except ValueError, TypeError, AttributeError, OverflowError:
         why = "one of its files has an unknown form"
     else:
         return

@@ -54,7 +54,7 @@ class Method:
                 raise self._make_argument_error(name, "takes several values, not a string")
             try:
                 request.MergeFrom(request_type(**{name: value}))
-            except (TypeError, ValueError, AttributeError):  # their messages may quote a secret
+            except TypeError, ValueError, AttributeError:  # their messages may quote a secret
                 raise self._make_argument_error(name, f"does not accept this {type(value).__name__} value") from None
         return request
 

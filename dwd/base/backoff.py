@@ -5,14 +5,10 @@ Source: AWS Architecture Blog, "Exponential Backoff And Jitter".
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from dwd.base.clock import Rng
 
 DOUBLINGS_MAX = 64
 """The cap on the exponent, which prevents overflow. Every backoff has reached its longest pause by then."""
-
-N = TypeVar("N", int, float)
 
 
 def exponential(doublings: int, first: float, longest: float) -> float:
@@ -20,7 +16,7 @@ def exponential(doublings: int, first: float, longest: float) -> float:
     return min(first * (1 << min(doublings, DOUBLINGS_MAX)), longest)
 
 
-def double_pause(last: N, first: N, longest: N) -> N:
+def double_pause[N: (int, float)](last: N, first: N, longest: N) -> N:
     """Returns twice the `last` pause, kept between `first` and `longest`. Pass 0 as `last` for the first pause."""
     return min(max(2 * last, first), longest)
 

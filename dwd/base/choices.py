@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from enum import StrEnum
-from typing import TypeVar
 
 from dwd.base.errors import InvalidArgument
 
-Choice = TypeVar("Choice", bound=StrEnum)
 _BOOLEANS = dict.fromkeys(("true", "yes", "on", "enabled", "t", "y", "1"), True)
 _BOOLEANS |= dict.fromkeys(("false", "no", "off", "disabled", "f", "n", "0"), False)
 
 
-def parse_choice(choices: type[Choice], text: str, what: str, code: str, *, unsaid: Collection[str] = ()) -> Choice:
+def parse_choice[Choice: StrEnum](
+    choices: type[Choice], text: str, what: str, code: str, *, unsaid: Collection[str] = ()
+) -> Choice:
     """Returns the matching member, or raises InvalidArgument with `code`. The hint omits the choices in `unsaid`."""
     try:
         return choices(match_spelling(text, choices))

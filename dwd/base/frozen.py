@@ -13,9 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields, is_dataclass
 from functools import partial
 from types import FunctionType
-from typing import Any, TypeVar, cast, dataclass_transform, overload
-
-T = TypeVar("T")
+from typing import Any, cast, dataclass_transform, overload
 
 _OPTIONS_BY_MEMBER: Mapping[str, tuple[str, ...]] = {
     "__repr__": ("repr",),
@@ -32,16 +30,16 @@ _FROM_FACTORY = object()
 
 
 @overload
-def frozen(kind: type[T], /) -> type[T]: ...
+def frozen[T](kind: type[T], /) -> type[T]: ...
 @overload
-def frozen(*, kw_only: bool) -> Callable[[type[T]], type[T]]: ...
+def frozen[T](*, kw_only: bool) -> Callable[[type[T]], type[T]]: ...
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
-def frozen(kind: type[T] | None = None, /, *, kw_only: bool = True) -> type[T] | Callable[[type[T]], type[T]]:
+def frozen[T](kind: type[T] | None = None, /, *, kw_only: bool = True) -> type[T] | Callable[[type[T]], type[T]]:
     """Behaves like `dataclass(frozen=True, slots=True, kw_only=True)`. Methods that the class defines are kept."""
     return partial(_rebuild_with_slots, kw_only=kw_only) if kind is None else _rebuild_with_slots(kind, kw_only=kw_only)
 
 
-def _rebuild_with_slots(kind: type[T], *, kw_only: bool) -> type[T]:
+def _rebuild_with_slots[T](kind: type[T], *, kw_only: bool) -> type[T]:
     names = [name for name, annotation in kind.__annotations__.items() if "ClassVar[" not in str(annotation)]
     body = {name: value for name, value in vars(kind).items() if name not in {"__dict__", "__weakref__"}}
     defaults = {name: body.pop(name) for name in names if name in body}
@@ -116,7 +114,7 @@ def _compile_init(kind: type) -> object:
 
 
 @dataclass_transform(frozen_default=True, kw_only_default=True, field_specifiers=(field,))
-def fast_dataclass(kind: type[T]) -> type[T]:
+def fast_dataclass[T](kind: type[T]) -> type[T]:
     """Makes a dataclass with slots and keyword-only fields, which is compared and hashed by its fields.
 
     Use it for values that every request creates. Only the type checker enforces that it is frozen. That makes an

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from dwd.base.errors import Corrupt
-
-V = TypeVar("V")
 
 
 def to_json(value: object) -> bytes:
@@ -18,7 +16,7 @@ def to_json(value: object) -> bytes:
     return _get_adapter(shape).dump_json(value)
 
 
-def from_json(shape: type[V], encoded: bytes) -> V:
+def from_json[V](shape: type[V], encoded: bytes) -> V:
     """Reads what `to_json` wrote, and ignores unknown fields. Raises Corrupt."""
     try:
         value = _get_adapter(cast("type", shape)).validate_json(encoded)

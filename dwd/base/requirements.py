@@ -22,14 +22,12 @@ from operator import ge, lt
 from pathlib import Path
 from typing import NamedTuple
 
-PYTHON_MIN = (3, 11)
+PYTHON_MIN = (3, 15)
 OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "pyexpat": "expat", "zlib": "zlib"}
 """The optional standard library modules that dwd cannot run without, with their display names.
 
 A Python build omits such a module if its C library is missing.
 """
-SLOWER_ABOVE_BOUND = frozenset({"grpcio"})
-"""The dependencies whose upper bound only saves processor time. A newer version causes a warning."""
 EXIT_USAGE = 2
 
 _REQUIREMENT = re.compile(r"^Requires-Dist: ([\w.-]+) ?([<>=][^;\n]*)?$", re.MULTILINE)
@@ -59,7 +57,7 @@ def exit_if_unsupported() -> None:
     Prints every reason first, in the format of `dwd.base.exits.report`.
     """
     if faults := list(find_interpreter_faults()):
-        code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
+        code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.15 or later"
     elif faults := list(find_dependency_faults(sys.path)):
         code, hint = "install.dependency", _build_dependency_hint(sys.path)
     else:
@@ -104,19 +102,14 @@ def _find_mismatches(directories: Sequence[str]) -> Iterator[_Mismatch]:
     for name, bounds in _REQUIREMENT.findall(text):
         dist_info = installed.get(_normalize_name(name))
         version = Path(dist_info).stem.partition("-")[2] if dist_info else _find_egg_info_version(name, directories)
-        failed_operators = [
-            operator
+        if version and all(
+            _COMPARISONS[operator](_parse_version(version), _parse_version(bound))
             for operator, bound in _BOUND.findall(bounds)
-            if not _COMPARISONS[operator](_parse_version(version), _parse_version(bound))
-        ]
-        if version and not failed_operators:
+        ):
             continue
         override = Path(dist_info or installed["dwd"]).absolute().with_name(f"dwd-allow-{name}-{version}")
-        warning = ""
-        if name in SLOWER_ABOVE_BOUND and failed_operators == ["<"]:
-            warning = f"{name} {version} uses more processor time than {name}{bounds}"
-        elif version and override.is_file():
-            warning = f"{name} {version} is unsupported, but {override} allows it"
+        is_allowed = version and override.is_file()
+        warning = f"{name} {version} is unsupported, but {override} allows it" if is_allowed else ""
         yield _Mismatch(name, version, bounds, override, warning)
 
 

@@ -13,6 +13,6 @@ def is_valid_signature(public_key: bytes, signature: bytes, message: bytes) -> b
     """Returns whether the signature is valid. Returns False unless `public_key` is 32 raw bytes."""
     try:
         Ed25519PublicKey.from_public_bytes(public_key).verify(signature, message)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True

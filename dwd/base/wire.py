@@ -50,7 +50,7 @@ def decode(encoded: bytes) -> DwError:
         document = json.loads(encoded)
         kind = KINDS.get(document["kind"], DwError)
         return kind(document["code"], document["message"], hint=document["hint"], **document["fields"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return DwError("rpc.unreadable_error", "the node returned an error that cannot be decoded")
 
 

@@ -14,7 +14,7 @@ Work = Generator[None, None, Result]
 Item = TypeVar("Item")
 
 
-def run_to_completion(work: Generator[None, None, Result]) -> Result:
+def run_to_completion[Result](work: Generator[None, None, Result]) -> Result:
     """Runs `work` to completion without pausing, and returns its result."""
     while True:
         try:
@@ -24,7 +24,7 @@ def run_to_completion(work: Generator[None, None, Result]) -> Result:
             return result
 
 
-def collect(made: Iterable[Item], piece: int) -> Work[list[Item]]:
+def collect[Item](made: Iterable[Item], piece: int) -> Work[list[Item]]:
     """Collects the items into a list, yielding after every `piece` items."""
     items: list[Item] = []
     for item in made:

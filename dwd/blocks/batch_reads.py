@@ -11,7 +11,6 @@ The caller bounds the memory, because all blocks of a batch are held at once. Th
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias
 
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
@@ -27,10 +26,10 @@ from dwd.blocks.ports import BlockStore
 from dwd.blocks.reader import BlockReader, FetchedPieces
 from dwd.runtime.concurrency import map_concurrent, run_all
 
-WantedBlock: TypeAlias = tuple[StoredBlock, Owner]
-ReadResult: TypeAlias = list[memoryview] | DwError
+type WantedBlock = tuple[StoredBlock, Owner]
+type ReadResult = list[memoryview] | DwError
 """The pieces of a whole, verified block, or why it cannot be read."""
-Source: TypeAlias = tuple[StoredBlock, int, DeviceId]
+type Source = tuple[StoredBlock, int, DeviceId]
 """A block, the index of one of its fragments, and that fragment's device."""
 
 

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.runtime.tasks import Tasks
 
-Q = TypeVar("Q")
-A = TypeVar("A")
 
-
-class InFlight(Generic[Q, A]):
+class InFlight[Q, A]:
     """A set of concurrent requests. Each stays in `requests` until `pop_finished` returns it or it is dropped."""
 
     __slots__ = ("_clock", "_ended", "_failed", "_for_all", "_tasks", "_waiter", "requests")

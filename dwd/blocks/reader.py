@@ -189,7 +189,7 @@ class BlockReader:
         deadline = self.clock.monotonic() + PROBE_DEADLINE_SECONDS
         try:
             await self.fragments.get(device, key, offset=0, length=1, deadline=deadline, purpose=self.purpose)
-        except (NotFound, Corrupt):
+        except NotFound, Corrupt:
             self.latencies.record_response(device, began, write=False)
         except Busy:
             self.latencies.record_abandoned(device)

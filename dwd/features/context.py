@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import wraps
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.plugins.registry import BUILDS
@@ -20,8 +20,6 @@ from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.observability.health import Health
 from dwd.runtime.tasks import Tasks
-
-T = TypeVar("T")
 
 
 @frozen
@@ -46,7 +44,7 @@ class FeatureContext(AdminContext):
     components: dict[object, Any]
     """Maps each type to the node's component of that type. It also caches the results of `build` and `per_node`."""
 
-    def get(self, kind: type[T]) -> T:
+    def get[T](self, kind: type[T]) -> T:
         """Returns the object of this type: a section of dwd.toml, or a component from `dwd.node.feature_context`."""
         return cast("T", self.components[kind])
 
@@ -67,7 +65,7 @@ class FeatureContext(AdminContext):
         return await self.build(BUILDS[service])
 
 
-def per_node(factory: Callable[[FeatureContext], T]) -> Callable[[FeatureContext], T]:
+def per_node[T](factory: Callable[[FeatureContext], T]) -> Callable[[FeatureContext], T]:
     """Makes a factory run once on each node, so that servicers, workers and jobs share its result."""
 
     @wraps(factory)

@@ -18,7 +18,7 @@ import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
@@ -29,8 +29,6 @@ from dwd.meta.core.shard.replication.backlog_pages import sum_parts
 from dwd.meta.core.shard.replication.queries import COUNTED_ROWS_MAX, CountBacklog, CountPosition
 from dwd.meta.core.shard.replication.rows import Backlog, Feed, Share
 
-A = TypeVar("A")
-
 ROWS_MIN = 1_000
 ROWS_PER_SECOND = 1_000_000
 """Roughly how fast a shard counts. It determines the size of a page that fits into the time of a call."""
@@ -40,7 +38,7 @@ BACKLOGS_REMEMBERED_MAX = 20_000
 
 
 class ReadGroup(Protocol):
-    async def __call__(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def __call__[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
 
 @frozen

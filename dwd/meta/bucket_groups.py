@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Mapping
-from typing import Generic, TypeVar
 
 from dwd.meta.change_journal import Changes
-
-K = TypeVar("K", bound=Hashable)
 
 REGROUPED_MAX = 1_000
 """The most buckets that are looked up one by one. For more, one scan of all buckets is as fast."""
 
 
-class BucketGroups(Generic[K]):
+class BucketGroups[K: Hashable]:
     """Sorted bucket names by key. `read_key` returns None for a bucket that is gone or belongs to no group."""
 
     def __init__(

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar, get_args
+from typing import get_args
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
@@ -64,8 +64,6 @@ from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.trash.marking import Removing, TrashMarker
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ZERO_INDEX
-
-A = TypeVar("A")
 
 LEAVE_SECONDS = 1.5
 """How long pending requests may wait for a quorum during shutdown. With a quorum they need milliseconds."""
@@ -158,7 +156,7 @@ class MetaClient:
             deadline=deadline,
         )
 
-    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
+    async def retry_on_wrong_shard[A](self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
         """Runs `work`, and retries it whenever a shard was split or merged. `work` must look up its shards itself."""
         while True:
             try:
@@ -211,7 +209,7 @@ class MetaClient:
         """
         await self._freshness.refresh(deadline)
 
-    async def read(self, query: Query[A], *, deadline: float) -> A:
+    async def read[A](self, query: Query[A], *, deadline: float) -> A:
         """Reads linearizably from the shard that owns the query's (bucket, key), or from the control group."""
         if isinstance(query, _KEYED_QUERIES):
             return await self.read_key(query.bucket, query.key, query, deadline=deadline)
@@ -219,14 +217,14 @@ class MetaClient:
             raise InvariantViolation(f"{type(query).__name__} has no key; send it to a specific group")
         return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)
 
-    async def read_key(self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
+    async def read_key[A](self, bucket: str, key: str, query: Query[A], *, deadline: float, nearby: bool = False) -> A:
         """Reads from the shard that owns the key: linearizably, or like `read_nearby` if `nearby` is set."""
         read = self.read_nearby if nearby else self.read_group
         return await self.retry_on_wrong_shard(
             lambda: read(self.view.group_of(bucket, key), query, deadline=deadline), deadline=deadline
         )
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Reads linearizably from one group. Raises WrongShard if it was split or merged."""
         for _ in range(FOREIGN_LOOKS_MAX):
             answer = await self._router.answer(group, query, deadline=deadline)
@@ -240,7 +238,7 @@ class MetaClient:
             hint="try again",
         )
 
-    async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def read_nearby[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Reads from the local replica, however stale. Falls back to `read_group` if that replica cannot answer."""
         if self._host.serves(group):
             with suppress(Unavailable, Corrupt, StorageFailed):
@@ -400,7 +398,7 @@ class MetaClient:
             row = (await self.read(GetBucket(name=command.bucket), deadline=deadline)).bucket
         return self._trash_marker.choose_mark(group, row) if row else 0
 
-    async def _resolve_foreign_blocks(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
+    async def _resolve_foreign_blocks[A](self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
         return await self.retry_on_wrong_shard(
             lambda: foreign_blocks.resolve_foreign_blocks(
                 answer, foreign, self.view.group_of, self._make_reader(deadline)
@@ -408,7 +406,7 @@ class MetaClient:
             deadline=deadline,
         )
 
-    def _make_reader(self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
+    def _make_reader[A](self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
         return lambda group, query: self._router.answer(group, query, deadline=deadline)
 
     def shards_for_prefix(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:

@@ -13,7 +13,7 @@ import typing
 from collections.abc import Callable
 from enum import IntEnum
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from google.protobuf.message import DecodeError, Message
 
@@ -74,7 +74,6 @@ from dwd.pb.meta.v1 import (
 )
 from dwd.pb.upgrade.v1 import stewards_pb2
 
-V = TypeVar("V")
 Convert = Callable[[Any], Any]
 
 _MESSAGES = (
@@ -389,7 +388,7 @@ def encode_value(value: object) -> bytes:
     return plan.message(**plan.to_wire(value)).SerializeToString()
 
 
-def decode_value(kind: type[V], encoded: bytes) -> V:
+def decode_value[V](kind: type[V], encoded: bytes) -> V:
     """Decodes a message into the dataclass `kind`. Raises Corrupt or VersionRefused."""
     plan = plan_of(kind)
     try:

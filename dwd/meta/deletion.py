@@ -22,7 +22,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, NotFound, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
@@ -35,7 +35,6 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import AbortUpload, SealBucket, ShardCommand, UnsealBucket
 from dwd.meta.core.shard.queries import GetUsage, ListUploads
 
-A = TypeVar("A")
 Hook = Callable[[BucketRow, float], Awaitable[None]]
 """A callback that runs during a bucket's deletion. It receives the bucket's row and a deadline.
 
@@ -59,7 +58,7 @@ class Steps(Protocol):
         """Proposes a command to a shard."""
         ...
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
     async def refresh_view(self, *, deadline: float) -> None: ...
 

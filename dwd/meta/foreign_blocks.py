@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.ids import BlockId, GroupId
 from dwd.meta.core.shard.changelog.commands import ImagesAnswer, VersionImage
@@ -19,8 +19,6 @@ from dwd.meta.core.shard.replication.rows import Parcel
 from dwd.meta.core.shard.resharding.commands import NAMES_MAX, ClaimedAnswer, FindClaimed
 from dwd.meta.core.shard.restore.commands import InspectedVersion, InspectionAnswer
 from dwd.meta.core.shard.rows import PlacedBlock
-
-A = TypeVar("A")
 
 WAYS: dict[type[Any], str] = {
     ObjectAnswer: "blocks",
@@ -50,7 +48,7 @@ def find_foreign_blocks(value: object) -> list[PlacedBlock]:
     return [] if field_name is None else find_foreign_blocks(getattr(value, field_name))
 
 
-async def resolve_foreign_blocks(
+async def resolve_foreign_blocks[A](
     answer: A,
     foreign: Sequence[PlacedBlock],
     group_of: Callable[[str, str], GroupId],

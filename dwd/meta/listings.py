@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.ids import GroupId
 from dwd.meta.core.shard.queries import (
@@ -26,9 +26,6 @@ class Page(Protocol):
 
     @property
     def truncated(self) -> bool: ...
-
-
-P = TypeVar("P", bound=Page)
 
 
 async def list_objects(
@@ -86,7 +83,7 @@ async def list_uploads(
     )
 
 
-async def _collect_pages(
+async def _collect_pages[P: Page](
     groups: Iterable[GroupId],
     limit: int,
     ask: Callable[[GroupId, int], Awaitable[P]],

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from dwd.base.byte_lists import pack_list
 from dwd.base.errors import DwError, InvariantViolation, NotFound, OutcomeUnknown, Unavailable
@@ -16,8 +16,6 @@ from dwd.raft.host.leadership import LeadershipCallback
 from dwd.raft.ports import Applied, CommandBatch
 from dwd.raft.status import GroupStatus
 from dwd.runtime.observability import tracing
-
-A = TypeVar("A")
 
 
 class Consensus(Protocol):
@@ -80,7 +78,7 @@ class LocalGroups:
         encoded = [result if isinstance(result, bytes) else encode_outcome(result) for result in results]
         return BatchReceipt(outcomes=pack_list(encoded))
 
-    async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Runs the query. The read is linearizable unless the query allows stale data."""
         index_min = query.index_min if isinstance(query, StaleQuery) else None
         if index_min is not None and self.holds(group) and self._host.applied(group) >= max(index_min, 1):

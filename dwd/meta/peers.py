@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.ids import GroupId, NodeId
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
-
-A = TypeVar("A")
 
 
 class Peers(Protocol):
@@ -19,7 +17,7 @@ class Peers(Protocol):
         """
         ...
 
-    async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Runs a query on another node, through its `LocalGroups.answer`.
 
         Raises Unavailable if the connection breaks.

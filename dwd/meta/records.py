@@ -10,7 +10,7 @@ import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import field, replace
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvariantViolation
@@ -26,8 +26,6 @@ from dwd.meta.core.receipt import Receipt
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 
-A = TypeVar("A")
-V = TypeVar("V")
 ReadRecords = Callable[[ListRecords], Awaitable[RecordsAnswer]]
 
 UPDATE_ATTEMPTS = 20
@@ -38,7 +36,7 @@ class RecordBackend(Protocol):
 
     async def control(self, command: ControlCommand, *, deadline: float, fence: Fence | None = None) -> Receipt: ...
 
-    async def read(self, query: Query[A], *, deadline: float) -> A: ...
+    async def read[A](self, query: Query[A], *, deadline: float) -> A: ...
 
 
 class RecordCopy(Protocol):
@@ -48,7 +46,7 @@ class RecordCopy(Protocol):
 
 
 @frozen
-class Kept(Generic[V]):
+class Kept[V]:
     """A stored record with its decoded value, revision and encrypted secret."""
 
     name: str
@@ -57,7 +55,7 @@ class Kept(Generic[V]):
     sealed: bytes = field(repr=False)
 
 
-class Records(Generic[V]):
+class Records[V]:
     """Reads and writes the records of one kind. Reads are linearizable. Every call may raise proposal or query errors.
 
     A background job passes its fencing token as `fence`, so that its writes fail once it has lost its lease. `ring` is
@@ -193,7 +191,7 @@ async def iter_record_rows(read: ReadRecords, query: ListRecords) -> AsyncIterat
             await asyncio.sleep(0)  # a read of the local replica does not yield
 
 
-async def retry_on_conflict(
+async def retry_on_conflict[V](
     path: str,
     attempt: Callable[[], Awaitable[V]],
     *,

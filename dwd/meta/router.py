@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
@@ -29,8 +28,6 @@ from dwd.meta.core.shard.resharding.bounds import make_closed_error
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.peers import Peers
 from dwd.meta.view import ControlView
-
-A = TypeVar("A")
 
 PAUSE_SECONDS_MIN = 0.02
 PAUSE_SECONDS_MAX = 0.25
@@ -116,7 +113,7 @@ class Router:
                 return make_closed_error(group), ambiguous
             await self._back_off(group, attempts, deadline, ambiguous=ambiguous)
 
-    async def answer(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Runs the query and returns its result.
 
         The local replica is tried first. If it is absent, unreadable or behind, the leader and then other nodes are

@@ -16,7 +16,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from itertools import islice
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded
@@ -30,8 +30,6 @@ from dwd.meta.core.shard.resharding.bounds import Bounds, make_closed_error
 from dwd.meta.view import ControlView
 from dwd.runtime.concurrency import iter_with_pauses
 
-A = TypeVar("A")
-
 CHANGED_PER_STEP = 128
 
 See = Callable[[str, Share | None], None]
@@ -43,7 +41,7 @@ class Shards(Protocol):
 
     view: ControlView
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
 
 class ShareFollower:
@@ -129,7 +127,7 @@ class ShareFollower:
         return names, rows[-1].name if rows and rows[-1].name.encode() < self._bounds.end else ""
 
 
-class SharedFollowers(Generic[A]):
+class SharedFollowers[A]:
     """One follower for each shard, with what its readers have noted about buckets. All tasks of a process share it."""
 
     def __init__(self, meta: Shards, clock: Clock, make_notes: Callable[[], A]) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 A = TypeVar("A")
 K = TypeVar("K", bound=Hashable)
@@ -14,7 +14,7 @@ NAME_CHARACTERS_MAX = 256
 """The longest name that a `PreparedCache` keeps. Clients that have not signed in may name buckets of any length."""
 
 
-class VersionedCache(Generic[A]):
+class VersionedCache[A]:
     """A bounded cache that is cleared whenever the version of its data changes."""
 
     def __init__(self) -> None:

@@ -10,7 +10,7 @@ import threading
 from bisect import bisect_right
 from collections.abc import AsyncIterator, Callable, Container, Hashable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import DwError, Unavailable
@@ -61,9 +61,6 @@ from dwd.meta.restore_targets import RestoreTargets, read_restore_targets
 from dwd.meta.store.databases import Readable
 from dwd.meta.versioned_cache import PreparedCache, VersionedCache
 from dwd.runtime.throttle import Throttle
-
-A = TypeVar("A")
-K = TypeVar("K", bound=Hashable)
 
 TOPOLOGY = frozenset({Part.TOPOLOGY})
 """The part of the control group that most watchers depend on: nodes, devices, shards, versions and settings."""
@@ -149,7 +146,7 @@ class ControlView:
     def bucket(self, name: str) -> BucketRow | None:
         return self._buckets[name]
 
-    def bucket_setting(self, setting: Setting[A], bucket: str) -> A:
+    def bucket_setting[A](self, setting: Setting[A], bucket: str) -> A:
         """Returns a setting's effective value for the bucket, cached until any setting changes."""
         values: dict[str, A] = self._bucket_settings[bucket]
         if setting.name not in values:
@@ -516,7 +513,7 @@ class ControlView:
         with self._prepared_lock:
             return self._journal.count_record_changes(kind)
 
-    def prepare(self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
+    def prepare[K: Hashable, A](self, parts: Iterable[Part], compute: Callable[[K], A]) -> PreparedCache[K, A]:
         """Returns a mapping that calls `compute` once for each key, and again only after one of `parts` has changed.
 
         `parts` must cover everything that `compute` reads. Unlike a watcher, the mapping is current as soon as the
@@ -552,10 +549,10 @@ class ControlView:
 
         return stop
 
-    def _prepare_whole(self, part: Part, load: Callable[[Reader], A]) -> PreparedCache[None, A]:
+    def _prepare_whole[A](self, part: Part, load: Callable[[Reader], A]) -> PreparedCache[None, A]:
         return self.prepare({part}, lambda _: self._read(load))
 
-    def _prepare_rows(self, part: Part, load: Callable[[Reader, str], A]) -> PreparedCache[str, A]:
+    def _prepare_rows[A](self, part: Part, load: Callable[[Reader, str], A]) -> PreparedCache[str, A]:
         return self.prepare({part}, lambda name: self._read(lambda reader: load(reader, name)))
 
     def _select_buckets(
@@ -570,7 +567,7 @@ class ControlView:
     def _decode_classification(self, bucket: str) -> Classification:
         return decode_classification(self.documents(bucket).get(CLASSIFICATION, b""))
 
-    def _read(self, work: Callable[[Reader], A]) -> A:
+    def _read[A](self, work: Callable[[Reader], A]) -> A:
         return self._databases.readers(CONTROL_GROUP).run_in_transaction(work)
 
     def _on_commit(self, parts: frozenset[Part]) -> None:

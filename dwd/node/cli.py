@@ -365,10 +365,7 @@ def print_version(*, asked: bool) -> None:
 
 def main(command: typer.Typer = app) -> None:
     """Runs `command` with this process's arguments. On an error, prints a hint and exits with the matching code."""
-    # Both are read when grpc is imported. Otherwise it prints outside the log, and passes messages through two more
-    # threads. That raises the CPU time of a request and its reply from 165 us to 240 us.
-    os.environ.setdefault("GRPC_VERBOSITY", "NONE")
-    os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
+    os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; it else prints outside the log
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata
     escape_unencodable(sys.stdout)
     print_dependency_warnings()

@@ -22,7 +22,7 @@ class GivenBody:
     def length(self) -> int | None:
         return len(self._data)
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         view = memoryview(self._data)
         for offset in range(0, len(view), PIECE_BYTES):
             yield view[offset : offset + PIECE_BYTES]

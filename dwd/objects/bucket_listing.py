@@ -164,7 +164,7 @@ def _mentions_user(documents: Mapping[str, bytes], user: str) -> bool:
 async def _is_visible_to_caller(context: Context, caller: Caller, row: BucketRow) -> bool:
     try:
         rules = await context.rules.load_rules(row)
-    except (Corrupt, InvalidArgument):  # one bucket's damaged rules must not hide all others
+    except Corrupt, InvalidArgument:  # one bucket's damaged rules must not hide all others
         return False
     any_user, private = (
         replace(caller, user=_ANY_USER, admin=False, rights=None, session_keys=None),

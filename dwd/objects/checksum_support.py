@@ -33,7 +33,7 @@ class _HashedBody:
     def length(self) -> int | None:
         return self._body.length
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         loop = asyncio.get_running_loop()
         async with aclosing(self._body.chunks()) as chunks:
             async for chunk in chunks:

@@ -11,7 +11,6 @@ two, and the answer would lack it.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
@@ -28,8 +27,6 @@ from dwd.objects.read_through import open_seeding
 from dwd.objects.regions_port import require_port
 from dwd.objects.restores_port import ALL_VERSIONS, KeySpan, MissingObject, end_of_prefix, find_restores
 from dwd.objects.version_ids import NO_VERSION
-
-A = TypeVar("A")
 
 PAGE_READS_MAX = 4
 """How often a page is read again because deletions have made it reach keys that were not checked."""
@@ -86,7 +83,7 @@ def list_notices(view: ControlView, bucket: str) -> list[RestoreNotice]:
     ]
 
 
-async def read_whole_page(
+async def read_whole_page[A](
     context: Context,
     row: BucketRow,
     read: Callable[[], Awaitable[A]],

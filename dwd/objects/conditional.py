@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.base import gates
 from dwd.base.ids import CONTROL_GROUP
@@ -17,7 +16,6 @@ from dwd.objects.context import Context, propose
 from dwd.objects.regions_port import require_port
 from dwd.objects.values import NO_CONDITION, Precondition
 
-T = TypeVar("T")
 _UNCONDITIONAL = commands.Precondition()
 
 
@@ -43,7 +41,7 @@ def propose_write(
     return reserve_and_commit(context, row, key, precondition, commit, deadline=deadline)
 
 
-def reserve_and_commit(
+def reserve_and_commit[T](
     context: Context,
     row: BucketRow,
     key: str,

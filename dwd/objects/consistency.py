@@ -12,8 +12,6 @@ blocks on failure. Otherwise, a failure of `end_write` could discard the blocks 
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.regions import Federation
 from dwd.base.replication import Consistency, Replication, RpoGuard, parse_consistency
@@ -30,12 +28,11 @@ from dwd.objects.regions_port import Majority, OtherRegions, RemoteSource, requi
 from dwd.objects.restores_port import find_restores
 from dwd.objects.values import Caller
 
-A = TypeVar("A")
 HEADER = "x-dwd-consistency"
 _REGIONAL = (Consistency.LOCAL, Consistency.EVENTUAL)
 
 
-async def read_at_consistency_level(
+async def read_at_consistency_level[A](
     context: Context, at: BucketAccess, key: str, version: int, query: Query[A], *, deadline: float
 ) -> A:
     """Runs a query about an object version at the request's consistency level.

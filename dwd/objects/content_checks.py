@@ -96,7 +96,7 @@ class _ValidatedBody:
     def checksum(self) -> Checksum | None:
         return self._body.checksum()
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the chunks. Raises InvalidArgument objects.rule_size or objects.rule_broken, or the body's errors."""
         validator, head, document, size = self._validator, b"", [], 0
         validator.check_size(self.length or 0)

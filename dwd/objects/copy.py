@@ -76,7 +76,7 @@ class ReaderBody:
     def length(self) -> int | None:
         return self._reader.range.end - self._reader.range.start
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         return self._reader.chunks()
 
     def checksum(self) -> Checksum | None:

@@ -198,7 +198,7 @@ class DamageScan:
                 return shard, page.images
         return current, ()
 
-    async def _iter_sections(self, image: VersionImage, offset: int) -> AsyncGenerator[_Section, None]:
+    async def _iter_sections(self, image: VersionImage, offset: int) -> AsyncGenerator[_Section]:
         content = image.content
         if content is None or content.marker or is_hidden_version(image.version):
             return

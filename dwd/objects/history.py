@@ -43,7 +43,7 @@ class Event(NamedTuple):
     """An ObjectRow, TrashEntry, Deletion or Edited, or what a further stream yields."""
 
 
-Stream = AsyncGenerator[Event, None]
+Stream = AsyncGenerator[Event]
 _RANKS: dict[type, int] = {Deletion: 0, ObjectRow: 1, TrashEntry: 2, type(None): 4}
 """The order of events with one timestamp, so that the best record of a version comes first."""
 _OTHER_RANK = 3

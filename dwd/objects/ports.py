@@ -63,14 +63,14 @@ class ObjectReader(Protocol):
         """The checksum of `range`, or None if unknown. Only whole objects and parts have one."""
         ...
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the data, each chunk within STEP_SECONDS of being requested.
 
         A caller that stops early must close the generator. Raises Corrupt, Unavailable or DeadlineExceeded.
         """
         ...
 
-    def spans(self) -> AsyncGenerator[list[Buffer], None]:
+    def spans(self) -> AsyncGenerator[list[Buffer]]:
         """Yields the same data as `chunks`, in one list per fetch. The caller may empty each list."""
         ...
 

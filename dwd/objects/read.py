@@ -19,7 +19,6 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.blocks import Owner
@@ -51,8 +50,6 @@ from dwd.objects.values import Caller, Checksum, ObjectInfo, ReplicationStatus
 from dwd.objects.version_ids import resolve_requested_version
 from dwd.runtime.budget import LEND_SECONDS
 from dwd.runtime.files import Buffer
-
-T = TypeVar("T")
 
 OUTAGE_STEPS = 10
 """How long a read waits for a network partition or pause to end, as a multiple of STEP_SECONDS.
@@ -217,14 +214,14 @@ class Reader:
         answer = replace(self._answer, blocks=blocks[first:])
         return Reader(self._context, self._row, answer, wanted, self._unsealer, replication=self._info.replication)
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the verified data of `range` in order. See `ObjectReader`."""
         async with aclosing(self.spans()) as spans:
             async for span in spans:
                 while span:
                     yield span.pop(0)
 
-    def spans(self) -> AsyncGenerator[list[Buffer], None]:
+    def spans(self) -> AsyncGenerator[list[Buffer]]:
         """Yields the same data as `chunks`, in one list per fetch."""
         answer, wanted = self._answer, self._range
         if answer.inline is not None or isinstance(answer, RemoteAnswer):
@@ -235,7 +232,7 @@ class Reader:
                 return self._stream_small_range(placed)
         return self._stream_blocks()
 
-    async def _stream_inline_or_remote(self) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_inline_or_remote(self) -> AsyncGenerator[list[Buffer]]:
         """Yields the object's inline data, or fetches its data from another region or a backup."""
         if self._answer.inline is not None:
             yield [self._open_inline(self._answer.inline)]
@@ -255,12 +252,12 @@ class Reader:
         whole = self._range.start == 0 and self._range.end == len(plain)
         return plain if whole else memoryview(plain)[self._range.start : self._range.end]
 
-    async def _stream_small_range(self, placed: PlacedBlock) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_small_range(self, placed: PlacedBlock) -> AsyncGenerator[list[Buffer]]:
         """Yields a range within one block that is no larger than the smallest span, so it needs no `SpanQueue`."""
         with Pin(self._context.pins, self._row.bucket, (placed,)):
             yield list(await self._read_plaintext(placed, self._range.start, self._range.end - self._range.start))
 
-    async def _stream_blocks(self) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_blocks(self) -> AsyncGenerator[list[Buffer]]:
         """Yields spans, prefetching the next if memory allows. A read of only one span needs no separate task."""
         held = self._context.budgets.held
         if held.slow and len(self._answer.blocks) > 1:
@@ -323,7 +320,7 @@ class Reader:
             span.lease.cancel_lending()
         return list(pieces)
 
-    async def _retry_if_begun(self, position: int, step: Callable[[], Awaitable[T]]) -> T:
+    async def _retry_if_begun[T](self, position: int, step: Callable[[], Awaitable[T]]) -> T:
         """Runs `step`, and retries transient failures once the download has begun.
 
         At the first byte there is no retry, because the client can still get an error response.

@@ -163,7 +163,7 @@ class SpanQueue:
 
 async def read_remote_spans(
     source: RemoteSource, wanted: ByteRange, unsealer: Unsealer, held: DownloadBudget
-) -> AsyncGenerator[list[Buffer], None]:
+) -> AsyncGenerator[list[Buffer]]:
     """Yields the bytes of an object version that is in another region or a backup.
 
     Each block is requested separately, so that `source` holds no reserved memory while the download waits for the

@@ -8,7 +8,7 @@ may be outdated, because an old version can arrive before the delete marker that
 
 from __future__ import annotations
 
-from typing import TypeVar, cast
+from typing import cast
 
 from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
@@ -31,8 +31,6 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
 from dwd.objects.regions_port import BORROWED, RemoteSource, require_port
-
-A = TypeVar("A")
 
 
 @frozen
@@ -75,7 +73,7 @@ async def find_remote(
     )
 
 
-async def read_through(
+async def read_through[A](
     context: Context,
     federation: Federation,
     settings: Replication,
@@ -100,7 +98,7 @@ async def read_through(
     return await answer_from_remote(source, row, key, version, query)
 
 
-async def answer_from_remote(loan: RemoteSource, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
+async def answer_from_remote[A](loan: RemoteSource, row: BucketRow, key: str, version: int, query: Query[A]) -> A:
     """Answers one of the queries that `read_through` accepts from the remote source `loan`."""
     content, inline = await loan.describe()
     object_row = remote_row(row.name, key, CURRENT if version == CURRENT else loan.name, content, inline)

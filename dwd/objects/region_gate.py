@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import OutcomeUnknown, Unavailable
@@ -16,8 +15,6 @@ from dwd.base.frozen import frozen
 from dwd.base.regions import REGION_CLOSED, region_closed_error
 from dwd.meta.view import ControlView
 from dwd.objects.regions_port import DRAFTED_FIELD, Lease
-
-T = TypeVar("T")
 
 HOLD_SECONDS_MAX = 20.0
 """The longest that a write waits for the region to reopen.
@@ -59,7 +56,7 @@ class RegionGate:
         """Waits for a planned failover to end."""
         await self._await_open(self._compute_wait_deadline(deadline))
 
-    async def write(self, commit: Callable[[], Awaitable[T]], *, deadline: float) -> T:
+    async def write[T](self, commit: Callable[[], Awaitable[T]], *, deadline: float) -> T:
         """Commits once the region is open. Raises OutcomeUnknown if the region's lease has ended meanwhile."""
         until = self._compute_wait_deadline(deadline)
         while True:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from dataclasses import dataclass
-from typing import Protocol, TypeVar, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
@@ -27,8 +27,6 @@ from dwd.objects.at_rest import Unsealer
 from dwd.objects.core.ranges import ByteRange
 from dwd.runtime.files import Buffer
 
-P = TypeVar("P")
-T = TypeVar("T")
 Change = Draftable | DeleteSeen | VersionCommand
 """The commands by which clients change an object."""
 DRAFTED_FIELD = "drafted"
@@ -56,7 +54,7 @@ class RemoteSource(Protocol):
         """Returns the metadata and inline data, encrypted as this region would store them."""
         ...
 
-    def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
+    def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer]:
         """Yields the verified bytes of a version that is not inline. Raises Corrupt too."""
         ...
 
@@ -202,7 +200,7 @@ class StrongWrites(Protocol):
 class ConditionalWrites(Protocol):
     """Lets at most one of the conditional writes that race in different regions succeed."""
 
-    async def write(
+    async def write[T](
         self,
         row: BucketRow,
         key: str,
@@ -256,7 +254,7 @@ class RegionPorts:
                 raise Unavailable("geo.starting", STARTING, hint="try again") from None
 
 
-def require_port(port: P | None) -> P:
+def require_port[P](port: P | None) -> P:
     """Returns `port`, a field of `RegionPorts`. Raises Unavailable if it is unset because the node is starting."""
     if port is None:
         raise Unavailable("geo.starting", "this node has not connected to other regions yet", hint="try again")

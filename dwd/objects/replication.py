@@ -106,7 +106,7 @@ async def refuse_stale_copies(
             finding = (
                 "has" if await require_port(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
             )
-        except (Unavailable, DeadlineExceeded):
+        except Unavailable, DeadlineExceeded:
             finding = "is unreachable and may have"
         if finding and not await was_removed_recently(context, bucket, region, deadline=deadline):
             raise SafetyRefused(

@@ -100,7 +100,7 @@ class Offer(NamedTuple):
     is_whole: bool
 
 
-async def iter_pages(meta: MetaClient, clock: Clock, scope: Scope, after: str = "") -> AsyncGenerator[Page, None]:
+async def iter_pages(meta: MetaClient, clock: Clock, scope: Scope, after: str = "") -> AsyncGenerator[Page]:
     """Yields the plan for the keys after `after`. A page may be empty."""
     bucket, prefix, markers_since = scope.bucket, scope.prefix, scope.since
     if not (scope.since or scope.exact):

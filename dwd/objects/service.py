@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from dwd.base.errors import (
     AlreadyExists,
@@ -41,8 +41,6 @@ from dwd.objects.context import Context
 from dwd.runtime.observability import tracing
 from dwd.runtime.observability.metrics import Audience, counter, histogram
 
-P = ParamSpec("P")
-R = TypeVar("R")
 _CLIENT_ERRORS = (InvalidArgument, NotFound, AlreadyExists, Conflict, Unauthenticated, PermissionDenied)
 
 _SECONDS = histogram(
@@ -65,7 +63,7 @@ class AccessService:
     """Manages policies, ACLs, ownership and public access blocks. See `dwd.objects.access_port.AccessControl`."""
 
     def __init__(self, context: Context) -> None:
-        def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+        def bind[**P, R](operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
             return partial(operation, context)
 
         self.policy = bind(bucket_access.get_bucket_policy)
@@ -90,7 +88,7 @@ class ObjectService:
     """Provides the bucket, object and multipart operations that gateways call. See `dwd.objects.ports.Objects`."""
 
     def __init__(self, context: Context) -> None:
-        def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
+        def bind[**P, R](operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
             return partial(operation, context)
 
         self.access: AccessControl = AccessService(context)
@@ -132,7 +130,7 @@ class ObjectService:
         self.list_uploads = bind_with_metrics("list_uploads", listing.list_uploads, context)
 
 
-def bind_with_metrics(
+def bind_with_metrics[**P, R](
     operation: str, verb: Callable[Concatenate[Context, P], Awaitable[R]], context: Context
 ) -> Callable[P, Coroutine[Any, Any, R]]:
     """Binds the operation `verb` to the context, with metrics and a tracing span for each call."""

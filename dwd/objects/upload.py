@@ -21,7 +21,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TypeVar, TypeVarTuple
 
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
@@ -44,9 +43,6 @@ from dwd.runtime.concurrency import first_error
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
-
-Ts = TypeVarTuple("Ts")
-A = TypeVar("A")
 
 WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
@@ -317,7 +313,7 @@ class Upload:
         stored = await self._context.blocks.write(packed.data, policy=self._policy, owner=owner, deadline=self.deadline)
         return _apply_packing(stored, packed, plain)
 
-    async def _offload(self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
+    async def _offload[*Ts, A](self, size: int, work: Callable[[*Ts], A], *arguments: *Ts) -> A:
         """Runs `work`, in another thread if `size` is large."""
         if size <= HASH_INLINE_BYTES_MAX:
             return work(*arguments)

@@ -36,7 +36,7 @@ class Body(Protocol):
         """The declared length in bytes, or None if unknown."""
         ...
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the data. The consumer owns each buffer, which is never modified or reused.
 
         Raises InvalidArgument at the end if the length, signature or checksum is wrong. The put must then fail and

@@ -168,7 +168,7 @@ class TransportHandler(Protocol):
         """Reports that a stream to or from `node` broke."""
         ...
 
-    def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         """Yields a header, then chunks in order. Raises NotFound, Corrupt (bad range), Busy, NoSpace or Unavailable."""
         ...
 
@@ -196,7 +196,7 @@ class Transport(Protocol):
         """
         ...
 
-    def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         """Calls `serve_snapshot` on `node`. Raises its errors, and Unavailable if the stream breaks."""
         ...
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import DwError
 
@@ -17,11 +17,10 @@ calls to a lost zone would time out one after another.
 
 ITEMS_PER_PAUSE = 200
 
-A = TypeVar("A")
-R = TypeVar("R")
 
-
-async def fan_out(targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX) -> dict[A, R]:
+async def fan_out[A, R](
+    targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX
+) -> dict[A, R]:
     """Calls `ask` for all targets concurrently, and returns the results by target, in order.
 
     Targets whose call raises DwError are omitted.
@@ -36,7 +35,7 @@ async def fan_out(targets: Iterable[A], ask: Callable[[A], Awaitable[R]], *, at_
     return dict(filter(None, await map_concurrent(targets, attempt, at_once=at_once)))
 
 
-async def map_concurrent(
+async def map_concurrent[A, R](
     items: Iterable[A], act: Callable[[A], Awaitable[R]], *, at_once: int = FAN_OUT_MAX
 ) -> list[R]:
     """Works like `for_each_concurrent`, and returns the results in the order of the items."""
@@ -49,7 +48,7 @@ async def map_concurrent(
     return [results[index] for index in range(len(listed))]
 
 
-async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at_once: int) -> None:
+async def for_each_concurrent[A](items: Iterable[A], act: Callable[[A], Awaitable[None]], *, at_once: int) -> None:
     """Awaits `act` for each item. The first failure cancels the others, and is raised unchanged."""
     remaining = iter(items)
 
@@ -65,7 +64,7 @@ async def for_each_concurrent(items: Iterable[A], act: Callable[[A], Awaitable[N
         raise first_error(group) from group
 
 
-async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
+async def run_all[R](calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
     """Runs calls that handle their own errors, and returns their results. A single call runs without a task."""
     if len(calls) == 1:
         return [await calls[0]]
@@ -74,7 +73,7 @@ async def run_all(calls: Sequence[Coroutine[Any, Any, R]]) -> list[R]:
     return [task.result() for task in tasks]
 
 
-async def iter_with_pauses(items: Iterable[A]) -> AsyncIterator[A]:
+async def iter_with_pauses[A](items: Iterable[A]) -> AsyncIterator[A]:
     """Yields the items, and lets the event loop run other tasks after every few."""
     for count, item in enumerate(items, start=1):
         yield item

@@ -11,7 +11,7 @@ import asyncio
 import math
 from collections.abc import Callable, Coroutine, Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base import backoff
 from dwd.runtime.tasks import Tasks
@@ -35,11 +35,7 @@ class Destination:
             self.task.cancel()
 
 
-T = TypeVar("T")
-D = TypeVar("D", bound=Destination)
-
-
-def start_rounds(
+def start_rounds[T, D: Destination](
     targets: Iterable[tuple[T, D]],
     deliver: Callable[[T, D], Coroutine[Any, Any, object]],
     tasks: Tasks,

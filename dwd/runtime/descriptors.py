@@ -12,14 +12,11 @@ import os
 import resource
 import threading
 from collections.abc import Callable
-from typing import TypeVar
 
 from dwd.base.frozen import frozen
 from dwd.runtime.system_errors import Meaning, classify_errno
 
 RESERVE = 16
-
-T = TypeVar("T")
 
 
 @frozen
@@ -60,7 +57,7 @@ class Reserve:
     def held(self) -> int:
         return len(self._held)
 
-    def call_with_reserve(self, work: Callable[[], T]) -> T:
+    def call_with_reserve[T](self, work: Callable[[], T]) -> T:
         """Calls `work`. On EMFILE, releases the reserve and tries once more."""
         self.refill()
         try:

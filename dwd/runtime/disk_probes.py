@@ -7,13 +7,11 @@ import errno
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from dwd.base.errors import DeadlineExceeded
 from dwd.base.units import format_duration
 from dwd.runtime.system_errors import build_shortage_error, translate_os_error
-
-T = TypeVar("T")
 
 
 class Probes:
@@ -26,7 +24,7 @@ class Probes:
     def __init__(self) -> None:
         self._running: dict[str, asyncio.Future[Any]] = {}
 
-    async def run(self, name: str, work: Callable[[], T], *, seconds: float) -> T:
+    async def run[T](self, name: str, work: Callable[[], T], *, seconds: float) -> T:
         """Runs `work` in a thread and returns its result.
 
         Raises DeadlineExceeded, Busy and the errors of `work`, with OSError translated to DwError.

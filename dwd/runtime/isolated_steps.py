@@ -10,7 +10,6 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Hashable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.runtime.delivery import Destination
@@ -31,8 +30,6 @@ The pause grows with the step's duration. Without this cap, a disk that has just
 FORGET_SECONDS = 60.0
 """How long a target is remembered as slow after its last step, if it is no longer passed to `run`."""
 
-T = TypeVar("T", bound=Hashable)
-
 
 @dataclass(slots=True, kw_only=True)
 class _Target(Destination):
@@ -45,7 +42,7 @@ class _Target(Destination):
         return self.is_slow and now < self.ended_at + FORGET_SECONDS
 
 
-class IsolatedSteps(Generic[T]):
+class IsolatedSteps[T: Hashable]:
     """Runs one worker's steps in a separate task per target. Closing `tasks` cancels unfinished steps."""
 
     def __init__(self, tasks: Tasks | None = None) -> None:
@@ -89,7 +86,7 @@ class IsolatedSteps(Generic[T]):
         return Progress.IDLE
 
 
-async def _run_step(state: _Target, target: T, step: Callable[[T], Awaitable[bool | None]]) -> None:
+async def _run_step[T: Hashable](state: _Target, target: T, step: Callable[[T], Awaitable[bool | None]]) -> None:
     loop = asyncio.get_running_loop()
     began, state.has_more = loop.time(), False
     try:

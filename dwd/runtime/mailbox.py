@@ -30,10 +30,10 @@ class Mailbox(Protocol[T_contra]):
 
 
 class StartWorker(Protocol):
-    def __call__(self, name: str, turn: Turn[T]) -> Mailbox[T]: ...
+    def __call__[T](self, name: str, turn: Turn[T]) -> Mailbox[T]: ...
 
 
-def start_thread(name: str, turn: Turn[T]) -> Mailbox[T]:
+def start_thread[T](name: str, turn: Turn[T]) -> Mailbox[T]:
     """Starts a worker on its own daemon thread. Implements `StartWorker`."""
     mailbox: queue.SimpleQueue[T] = queue.SimpleQueue()
 

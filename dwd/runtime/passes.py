@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -41,7 +41,6 @@ _FINDING = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
 
 _log = structlog.get_logger("dwd.runtime")
 
-N = TypeVar("N")
 FindingId = tuple[int, int]
 
 
@@ -136,7 +135,7 @@ class Passes:
         await self._write(_format_finding_filename(name, finding_id), content)
         findings[finding_id] = b"" if self._directory else content
 
-    async def read_due_finding(self, name: str, shape: type[N], age_seconds: float) -> tuple[FindingId, N] | None:
+    async def read_due_finding[N](self, name: str, shape: type[N], age_seconds: float) -> tuple[FindingId, N] | None:
         """Returns a stored finding that is due for rechecking, or None.
 
         A finding is due if its timestamp is at least `age_seconds` in the past or future. It stays stored until
@@ -150,7 +149,7 @@ class Passes:
                     return finding_id, from_json(
                         shape, content or await self._read(_format_finding_filename(name, finding_id))
                     )
-                except (Corrupt, StorageFailed):
+                except Corrupt, StorageFailed:
                     await self.remove_finding(name, finding_id)
         return None
 

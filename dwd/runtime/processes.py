@@ -93,7 +93,7 @@ def exit_if_out_of_memory() -> None:
     """Exits this process if a test allocation fails. Without memory, its threads would fail in unpredictable places."""
     try:
         mmap.mmap(-1, SPARE_BYTES, mmap.MAP_PRIVATE).close()
-    except (OSError, MemoryError):
+    except OSError, MemoryError:
         os._exit(NO_MEMORY)
 
 

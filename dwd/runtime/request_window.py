@@ -14,14 +14,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 from dwd.runtime.concurrency import first_error
 
 QUICK_SECONDS = 3.0
 """The longest response time that grows the window. It allows for an intercontinental block transfer and a handshake."""
-
-A = TypeVar("A")
 
 
 class RequestWindow:
@@ -52,7 +49,7 @@ class RequestWindow:
             raise
         self.record(loop.time() - began)
 
-    async def run(self, items: Iterable[A], act: Callable[[A], Awaitable[None]]) -> None:
+    async def run[A](self, items: Iterable[A], act: Callable[[A], Awaitable[None]]) -> None:
         """Runs `act` on the items concurrently, at most `size` at a time, and starts the calls in order.
 
         The first failure cancels the other calls, and is raised unchanged.

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from threading import Lock
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import structlog
 
@@ -25,14 +25,13 @@ from dwd.runtime.threads import Workers
 PIECES_A_TURN = 8
 """The number of tasks that a lane runs before yielding its thread."""
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.runtime")
 
 
 class Lane(Protocol):
     """A serial queue of blocking work. Call its methods on the event loop."""
 
-    def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         """Queues `work` to run after all earlier work. Raises Unavailable if the lane is closed.
 
         Canceling the future does not stop the work.
@@ -55,7 +54,7 @@ class Lanes(Protocol):
         """Creates a serial queue, whose work runs in order and one task at a time."""
         ...
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Runs work outside any lane."""
         ...
 
@@ -75,7 +74,7 @@ class ThreadLanes:
         """Creates a serial queue that runs its work on the shared thread pool."""
         return ThreadLane(self._pool, self._loop, name)
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         future: asyncio.Future[T] = self._loop.create_future()
         self._pool.submit(lambda: None if future.cancelled() else _run_task(self._loop, work, future))
         return await future
@@ -94,7 +93,7 @@ class ThreadLane:
         self._running = False
         self._last: asyncio.Future[Any] | None = None
 
-    def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._last is not None:
             raise Unavailable("runtime.lane_closed", f"{self._name} is closed and accepts no more work")
         return self._enqueue(work)
@@ -109,7 +108,7 @@ class ThreadLane:
         if self._last is not None:
             await asyncio.wait([self._last])
 
-    def _enqueue(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _enqueue[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         future: asyncio.Future[T] = self._loop.create_future()
         with self._lock:
             self._queue.append((work, future))

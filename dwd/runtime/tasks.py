@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Coroutine
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from dwd.base.errors import Busy, Unavailable
 
@@ -21,8 +21,6 @@ TASKS_MAX = 10_000
 """The maximum number of tasks per owner. Reaching it indicates a leak or an unbounded caller."""
 CLOSE_SECONDS = 10.0
 """How long `close` waits for canceled tasks. Longer cleanup must happen elsewhere."""
-
-T = TypeVar("T")
 
 
 class Tasks:
@@ -49,7 +47,7 @@ class Tasks:
     def __len__(self) -> int:
         return len(self._tasks)
 
-    def spawn(self, coro: Coroutine[Any, Any, T], *, name: str) -> asyncio.Task[T]:
+    def spawn[T](self, coro: Coroutine[Any, Any, T], *, name: str) -> asyncio.Task[T]:
         """Starts `coro` as a task. Raises Unavailable once closed, and Busy at the task limit, without running it."""
         if self._closed:
             coro.close()
@@ -62,14 +60,14 @@ class Tasks:
         task.add_done_callback(self._on_task_done)
         return task
 
-    def spawn_wrapper(self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
+    def spawn_wrapper[T](self, coro: Coroutine[Any, Any, T], inner: Coroutine[Any, Any, object], *, name: str) -> None:
         """Starts `coro`, a wrapper that awaits `inner`.
 
         Closes `inner` if `coro` is rejected, or is canceled before it begins to run.
         """
         try:
             self.spawn(coro, name=name).add_done_callback(lambda _: inner.close())
-        except (Unavailable, Busy):
+        except Unavailable, Busy:
             inner.close()
             raise
 

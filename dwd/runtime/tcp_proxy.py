@@ -80,5 +80,5 @@ async def forward(
                     pieces: Pieces = asyncio.Queue(shaper.read_ahead)
                     tasks.create_task(shaper.read_chunks(source, pieces))
                     tasks.create_task(shaper.deliver(pieces, sink, hold))
-    except* (OSError, EOFError):
+    except* OSError, EOFError:
         pass  # the other end learns it from its connection, which closes

@@ -11,9 +11,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Generator
-from typing import TypeVar
 
-Result = TypeVar("Result")
 TURNS_FOR_OTHERS = 4
 """The number of event loop iterations between two steps of a computation.
 
@@ -21,7 +19,7 @@ A small request needs a dozen iterations. Running a step in each iteration would
 """
 
 
-async def run_in_steps(work: Generator[None, None, Result]) -> Result:
+async def run_in_steps[Result](work: Generator[None, None, Result]) -> Result:
     """Runs `work` step by step and returns its result or raises its error. Cancellation closes the generator."""
     try:
         while True:

@@ -40,6 +40,6 @@ def _read_unit() -> dict[str, str]:
         name = next(group for group in reversed(groups) if group.endswith(".service"))
         command = ["systemctl", "show", "--property=Id,ProtectSystem,ReadWritePaths,StateDirectory", "--", name]
         shown = subprocess.run(command, capture_output=True, text=True, timeout=ASK_SECONDS, check=True)  # noqa: S603
-    except (OSError, StopIteration, subprocess.SubprocessError):
+    except OSError, StopIteration, subprocess.SubprocessError:
         return {}
     return dict(line.partition("=")[::2] for line in shown.stdout.splitlines())

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import fields, is_dataclass, replace
-from typing import TypeVar
 
 from dwd.features.alerting.core.conditions.anomaly import Anomaly
 from dwd.features.alerting.core.rule import Rule
 from dwd.features.alerting.rules.signals import STARTS
 from dwd.features.alerting.rules.table import all_rules
 from dwd.runtime.observability.query import Query
-
-T = TypeVar("T")
 
 WINDOW_SECONDS = 30
 
@@ -24,7 +21,7 @@ def fast_rules() -> tuple[Rule, ...]:
     )
 
 
-def _shorten_windows(part: T) -> T:
+def _shorten_windows[T](part: T) -> T:
     """Returns a copy of an alert condition in which query windows are at most WINDOW_SECONDS.
 
     Two kinds of window are unchanged. The window of an `Anomaly` condition must match the interval between stored

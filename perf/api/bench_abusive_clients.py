@@ -105,7 +105,7 @@ class Polite:
             connection.request(verb, self._targets[verb], body=b"p" * SIZE if verb == "PUT" else None)
             answer = connection.getresponse()
             return len(answer.read()) == (SIZE if verb == "GET" else 0) and answer.status == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
 

@@ -11,7 +11,6 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 from urllib.parse import urlsplit
 
 import uvloop
@@ -25,7 +24,6 @@ SEGMENT_BYTES, BUFFER_BYTES = 1_400, 32_768
 """Those of a slow line. With loopback's own, the kernel would absorb a whole transfer."""
 SERVED, REFUSED = "served", "refused"
 _NOT_READY = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,7 +129,7 @@ async def move(step: Callable[[int], int], size: int, bytes_per_second: int) -> 
         moved += count
 
 
-async def retry(call: Callable[[], Result]) -> Result:
+async def retry[Result](call: Callable[[], Result]) -> Result:
     """Repeats a call on a socket until that is ready. Raises TimeoutError after SILENCE_SECONDS."""
     deadline, pause = time.monotonic() + SILENCE_SECONDS, 0.02
     while time.monotonic() < deadline:

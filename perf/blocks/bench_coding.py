@@ -20,7 +20,6 @@ import time
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 from rich import box
@@ -38,7 +37,6 @@ from perf.harness import disk
 from perf.harness.percentiles import percentiles_ms, written
 from tests.support.fakes.memory_blocks import MemoryCluster
 
-T = TypeVar("T")
 PROFILES = ("none", "replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-8", "raidz3-8", *ALIASES)
 """Every kind of profile, and every one that has a name."""
 OWNER = Owner(bucket="bench", key="k")
@@ -79,7 +77,7 @@ async def stored(folder: Path, name: str, blocks: int) -> dict[str, Rate]:
         return rates
 
 
-async def _timed(operation: Callable[[T], Awaitable[None]], items: Iterable[T]) -> Rate:
+async def _timed[T](operation: Callable[[T], Awaitable[None]], items: Iterable[T]) -> Rate:
     latencies = []
 
     async def one(item: T) -> None:

@@ -22,7 +22,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 import structlog
 from rich import box
@@ -46,7 +46,6 @@ from perf.harness.percentiles import percentiles_ms, written
 from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
 from tests.support.fakes.virtual_time import SeededRng, VirtualClock, run_virtually
 
-T = TypeVar("T")
 OBJECT_BYTES = 256 * KIB
 REAL_CLIENTS, REAL_STORED = 16, 128
 CLIENTS_A_NODE, TURNS, OPERATIONS_MIN = 2, 8, 1_000
@@ -83,7 +82,7 @@ class ModelDisks:
         fetched = Fetched(head=decode_head(self._heads[device, key]), content=content)
         return self._serve(device, len(content), 0.0, fetched)
 
-    def _serve(self, device: DeviceId, size: int, sync_seconds: float, answer: T) -> asyncio.Future[T]:
+    def _serve[T](self, device: DeviceId, size: int, sync_seconds: float, answer: T) -> asyncio.Future[T]:
         """A sync delays its writer but not the disk, because the writes of many share one.
 
         The answer is a future, as on the real wire: one store may not have a task for each fragment of 1,000 nodes.

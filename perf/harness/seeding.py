@@ -244,7 +244,7 @@ def _parse_objects(text: str) -> tuple[int, range]:
     first, _, end = numbers.rpartition("..")
     try:
         return parse_bytes(size), range(int(first or 0), int(end))
-    except (DwError, ValueError):
+    except DwError, ValueError:
         raise argparse.ArgumentTypeError(f"{text!r} is neither SIZE=COUNT nor SIZE=FIRST..END") from None
 
 

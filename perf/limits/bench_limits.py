@@ -54,7 +54,7 @@ def run_case(case: Case, store: Store | None) -> list[str]:
     try:
         with store.watch_loop() if store else nullcontext():
             reached = case.run(store) if store else case.run()
-    except (Exception, SystemExit):  # noqa: BLE001 - the other cases still run
+    except Exception, SystemExit:  # noqa: BLE001 - the other cases still run
         traceback.print_exc()
         print(store.cluster.complaints() if store else "", flush=True)
         reached = "failed!"

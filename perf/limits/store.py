@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from dwctl.client import AdminClient
 from dwctl.context import read_cluster
@@ -32,9 +32,6 @@ CLIENTS = 4
 READ_SECONDS = 300.0
 DAILY_PASSES = ("meta.scan", "objects.lifecycle")
 _DEVELOPMENT_SETTINGS = re.compile(r"^(workers|layout_settle_seconds|layout_retire_seconds) = .*\n", re.MULTILINE)
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 class Store:
@@ -154,7 +151,9 @@ def apply_offline(cluster: StoppedCluster, group: GroupId, commands: Iterable[Co
             machine.checkpoint()
 
 
-def map_parallel(send: Callable[[Item], Result], items: Iterable[Item], *, clients: int = CLIENTS) -> list[Result]:
+def map_parallel[Item, Result](
+    send: Callable[[Item], Result], items: Iterable[Item], *, clients: int = CLIENTS
+) -> list[Result]:
     """Sends a few requests at a time, so that they share commits."""
     with ThreadPoolExecutor(clients) as pool:
         return list(pool.map(send, items))

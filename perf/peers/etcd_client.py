@@ -81,7 +81,7 @@ def _status(endpoint: str) -> dict[str, object]:
         with urllib.request.urlopen(request, timeout=STATUS_SECONDS) as answer:
             found: dict[str, object] = json.load(answer)
             return found
-    except (OSError, urllib.error.URLError, ValueError):
+    except OSError, urllib.error.URLError, ValueError:
         return {}
 
 

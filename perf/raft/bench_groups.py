@@ -64,7 +64,7 @@ class Switch:
         if handler is not None:
             asyncio.get_running_loop().call_soon(handler.received, self._node, group, parcels)
 
-    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         raise Unavailable("perf.no_snapshots", "nobody is far behind here", node=int(node), group=int(request.group))
         yield
 

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Sequence
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from dwctl.context import read_cluster
 from dwctl.session import as_document, cluster_status, connected
@@ -21,7 +21,6 @@ from tests.support.daemons.harness import Daemon, clock, until
 from tests.support.daemons.install import Node
 from tests.support.raft.seeded import SeededRng
 
-T = TypeVar("T")
 START_SECONDS = 180.0
 HEAL_SECONDS = 120.0
 NIGHT_SECONDS = 0.1
@@ -82,7 +81,7 @@ class Store:
     def report(self, text: str) -> None:
         print(f"{clock.monotonic() - self._began:4.0f} s  day {today():3}  {text}", flush=True)
 
-    def draw(self, choices: Sequence[T]) -> T:
+    def draw[T](self, choices: Sequence[T]) -> T:
         return choices[self.rng.below(len(choices))]
 
     def create_disk(self, *, copy_of: Disk | None = None) -> Disk:

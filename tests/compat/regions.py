@@ -76,7 +76,7 @@ class Region(Node):
 def unpack(release: str, root: Path, archive_name: str = DATA) -> dict[str, Any]:
     """Writes the kept files of a release below `root`. Returns what that release said about their contents."""
     with tarfile.open(KEPT / release / archive_name) as archive:
-        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extraction_filter = tarfile.tar_filter
         archive.extractall(root)
     facts: dict[str, Any] = json.loads((root / FACTS).read_text())
     return facts

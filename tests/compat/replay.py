@@ -44,7 +44,7 @@ def replay_store(archive: Path) -> dict[str, str]:
 def _unpack_metadata(archive: Path, root: Path) -> None:
     """Leaves out SQLite's own logs, so that each database is at its last checkpoint."""
     with tarfile.open(archive) as kept:
-        kept.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        kept.extraction_filter = tarfile.tar_filter
         for member in kept:
             is_metadata = Path(member.name).parts[2:3] in {("log",), ("groups",), ("node.json",)}
             if is_metadata and not member.name.endswith(("-wal", "-shm")):

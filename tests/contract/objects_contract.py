@@ -56,7 +56,7 @@ class Given:
     def length(self) -> int | None:
         return len(self.data)
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         for at in range(0, len(self.data), 3_000_000):
             yield memoryview(self.data)[at : at + 3_000_000]
         if self.wrong:

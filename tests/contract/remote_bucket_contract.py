@@ -47,7 +47,7 @@ class Given:
         self.data, self.failure = data, failure
         self.length = len(data) if says is None else says
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         for at in range(0, len(self.data), 300_000):
             yield memoryview(self.data)[at : at + 300_000]
         if self.failure is not None:

@@ -36,7 +36,7 @@ def body(key: str) -> bytes:
 def unpack(release: str, root: Path) -> dict[str, Any]:
     """Writes data/ and identity/ below `root`. Returns when they were made, and the key for S3."""
     with tarfile.open(HERE / f"node-{release}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extraction_filter = tarfile.tar_filter
         archive.extractall(root)
     facts: dict[str, Any] = json.loads((root / "golden.json").read_text())
     return facts

@@ -82,7 +82,7 @@ class Ledger:
             try:
                 put = partial(s3.put_object, Body=write.body, ServerSideEncryption="AES256")
                 (put if size else s3.delete_object)(Bucket=bucket, Key=key)
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 del keys[slot]
             else:
                 write.ended = clock.unix_ms()

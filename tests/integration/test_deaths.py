@@ -87,7 +87,7 @@ class Mortal:
     def _stores(self) -> bool:
         try:
             return bool(self.s3.put_object(Bucket="probes", Key="probe", Body=NEW))
-        except (BotoCoreError, ClientError):
+        except BotoCoreError, ClientError:
             return False
 
 

@@ -94,7 +94,7 @@ def puts(s3: Any, name: str, count: int) -> list[str]:
         try:
             s3.put_object(Bucket=BUCKET, Key=key, Body=content(key, SIZE))
             stored.append(key)
-        except (ClientError, BotoCoreError):
+        except ClientError, BotoCoreError:
             pass  # refused, or turned away
     return stored
 
@@ -106,7 +106,7 @@ def read(s3: Any, keys: list[str]) -> list[str]:
         try:
             assert s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == content(key, SIZE)
             found.append(key)
-        except (ClientError, BotoCoreError):
+        except ClientError, BotoCoreError:
             pass
     return found
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
@@ -28,15 +28,13 @@ CONTROLLERS = "statefulset,serviceaccount,garbagecollector,persistentvolume-bind
 PATIENCE_SECONDS = 480.0
 """Longer than a stage of an upgrade may take, so that the job names what is stuck."""
 
-T = TypeVar("T")
-
 
 def needs(*programs: str) -> pytest.MarkDecorator:
     lacking = [name for name in programs if shutil.which(name) is None]
     return pytest.mark.skipif(bool(lacking), reason=f"not on the PATH: {', '.join(lacking)}")
 
 
-def eventually(look: Callable[[], T], what: str) -> T:
+def eventually[T](look: Callable[[], T], what: str) -> T:
     return until(what, look, seconds=PATIENCE_SECONDS)
 
 
@@ -102,7 +100,7 @@ class ControlPlane:
     def answers(self) -> bool:
         try:
             return self.call("GET", "/readyz") == "ok"
-        except (OSError, Refused):
+        except OSError, Refused:
             return False
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import count
-from typing import TypeVar
 
 from dwd.base.formats.audit.events import encode_event
 from dwd.base.ids import GroupId, NodeId, group_kind
@@ -18,8 +17,6 @@ from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject
 from tests.support.fakes.audit_nodes import act
 from tests.support.fakes.meta_group import block
 from tests.support.fakes.virtual_time import SeededRng
-
-A = TypeVar("A")
 
 BUCKETS = ("b", "c")
 KEYS = 40
@@ -62,5 +59,5 @@ def _of_the_trail(rng: SeededRng, number: int) -> Command:
     return AppendActs(node=NodeId(1), stream=1, number=number, acts=acts)
 
 
-def _pick(rng: SeededRng, choices: Sequence[A]) -> A:
+def _pick[A](rng: SeededRng, choices: Sequence[A]) -> A:
     return choices[rng.below(len(choices))]

@@ -110,7 +110,7 @@ class Host(Node):
         try:
             with urllib.request.urlopen(f"http://{self.admin}/health/{probe}", timeout=5):
                 return True
-        except (urllib.error.URLError, OSError):
+        except urllib.error.URLError, OSError:
             return False
 
     def inside(self, *command: str) -> list[str]:

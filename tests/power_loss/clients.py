@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 import botocore.exceptions
@@ -26,7 +26,6 @@ WRONG_MAX = 5
 """Found, the rest is not looked at."""
 HOPELESS_SECONDS = 1.0
 """Once something is lost already."""
-T = TypeVar("T")
 _FAILURES = (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError, OSError)
 
 
@@ -182,7 +181,7 @@ def _list(s3: Any) -> dict[str, int]:
     return {entry["Key"]: entry["Size"] for page in pages for entry in page.get("Contents", ())}
 
 
-def _patiently(work: Callable[[], T], seconds: float) -> T:
+def _patiently[T](work: Callable[[], T], seconds: float) -> T:
     deadline = CLOCK.monotonic() + seconds
     while True:
         try:

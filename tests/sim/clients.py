@@ -67,7 +67,7 @@ class Client:
 
         try:
             value = await node.run(work)
-        except (DwError, asyncio.CancelledError):
+        except DwError, asyncio.CancelledError:
             self._moved()
             return False
         self._seen[key] = value
@@ -97,7 +97,7 @@ class Client:
 
         try:
             shown = await node.run(work)
-        except (DwError, asyncio.CancelledError):
+        except DwError, asyncio.CancelledError:
             self._moved()
             return
         keys = [f"k{number:02}" for number in range(self._world.plan.keys)]

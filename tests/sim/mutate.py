@@ -169,7 +169,7 @@ def _run(tree: Path, simulator: str, *options: str) -> tuple[dict[str, Any] | No
     )
     try:
         return json.loads(done.stdout.splitlines()[-1]), ""
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None, done.stderr.strip()[-300:]
 
 

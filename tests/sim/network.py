@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 from contextvars import Context
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
@@ -19,8 +19,6 @@ from dwd.meta.core.query import Query
 from dwd.meta.local import LocalGroups
 from dwd.raft.transport import Parcel, SnapshotItem, SnapshotRequest, TransportHandler
 from tests.support.fakes.virtual_time import Life, SeededRng, VirtualLoop
-
-A = TypeVar("A")
 
 NOTICE_SECONDS = 0.001
 """Until a connection to a dead process is seen to be broken."""
@@ -135,7 +133,7 @@ class Network:
         if not pending.future.done():
             pending.future.set_exception(unanswered(pending.mutation, why))
 
-    async def call(
+    async def call[A](
         self,
         source: Endpoint,
         target: NodeId,
@@ -182,7 +180,7 @@ class Network:
 
         _ = self.loop.create_task(run(), context=endpoint.context)
 
-    async def stream(self, source: Endpoint, target: NodeId, request: SnapshotRequest) -> AsyncGenerator[Any, None]:
+    async def stream(self, source: Endpoint, target: NodeId, request: SnapshotRequest) -> AsyncGenerator[Any]:
         """A snapshot, item by item, with the sender held back until each has arrived."""
         endpoint = self.endpoints.get(target)
         await asyncio.sleep(self.delay())
@@ -255,7 +253,7 @@ class SimTransport:
         if self._endpoint.handler is not None:
             self._network.send(self._endpoint, node, group, parcels)
 
-    def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         return self._network.stream(self._endpoint, node, request)
 
     async def close(self) -> None:
@@ -277,7 +275,7 @@ class SimPeers:
 
         return await self._network.call(self._endpoint, node, work, seconds=left, group=group)
 
-    async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         left = deadline - self._network.loop.time()
 
         async def work(there: Endpoint) -> A:

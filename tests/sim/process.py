@@ -118,7 +118,7 @@ class SimNode:
         try:
             async with asyncio.timeout(STOP_SECONDS):
                 await self.run(lambda _: going())
-        except (TimeoutError, DwError):
+        except TimeoutError, DwError:
             self._world.counts["stop_slow"] += 1
         if self.endpoint is endpoint:
             self.kill(power=False)

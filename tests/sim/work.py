@@ -8,13 +8,11 @@ import asyncio
 import queue
 from collections import deque
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import Unavailable
 from dwd.runtime.mailbox import Mailbox, Turn
 from tests.sim.disk import PowerLost
-
-T = TypeVar("T")
 
 Seconds = Callable[[], float]
 """How long the next piece takes."""
@@ -31,7 +29,7 @@ class SimLanes:
         del name
         return SimLane(self._seconds)
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         return await self._loose.submit(work)
 
     async def close(self) -> None:
@@ -49,7 +47,7 @@ class SimLane:
         self._busy = False
         self._last: asyncio.Future[Any] | None = None
 
-    def submit(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         if self._last is not None:
             raise Unavailable("runtime.lane_closed", "the lane is closed and accepts no more work")
         return self._add(work)
@@ -62,7 +60,7 @@ class SimLane:
         if self._last is not None:
             await asyncio.wait([self._last])
 
-    def _add(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _add[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         future: asyncio.Future[T] = self._loop.create_future()
         self._queue.append((work, future))
         if not self._busy:
@@ -95,7 +93,7 @@ class SimMailboxes:
     def __init__(self, seconds: Seconds) -> None:
         self._seconds = seconds
 
-    def __call__(self, name: str, turn: Turn[T]) -> Mailbox[T]:
+    def __call__[T](self, name: str, turn: Turn[T]) -> Mailbox[T]:
         del name
         return _SimMailbox(self._seconds, turn)
 

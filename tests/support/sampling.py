@@ -8,12 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
 
-T = TypeVar("T")
 EXAMPLES = 100
 """Hypothesis's own default."""
 ONE_EXAMPLE_IN = 4
@@ -26,7 +25,7 @@ def examples(count: int) -> int:
     return count if _run.thorough else max(count // ONE_EXAMPLE_IN, min(count, 10))
 
 
-def sample(cases: Iterable[T], *, one_in: int) -> Iterator[T]:
+def sample[T](cases: Iterable[T], *, one_in: int) -> Iterator[T]:
     """Returns evenly spaced cases. `one_in` should share no factor with a period of the cases."""
     if _run.thorough or _run.item is None or _run.item.get_closest_marker("campaign"):
         return iter(cases)
@@ -34,7 +33,7 @@ def sample(cases: Iterable[T], *, one_in: int) -> Iterator[T]:
     return islice(cases, 0, None, one_in)
 
 
-def by_form(*, short: T, long: T) -> T:
+def by_form[T](*, short: T, long: T) -> T:
     """Returns the size or duration of a campaign test: `long` in the campaign, and `short` in the release check."""
     return long if _run.thorough else short
 

@@ -14,7 +14,7 @@ def describe(root: Path) -> str | None:
         commit = _git(root, "rev-parse", "--short=12", "HEAD").decode().strip()
         changes = _git(root, "diff", "--binary", "--no-ext-diff", "HEAD")
         untracked = _git(root, "ls-files", "-z", "--others", "--exclude-standard").split(b"\0")[:-1]
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
     for name in untracked:
         status = (root / os.fsdecode(name)).lstat()

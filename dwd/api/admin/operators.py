@@ -69,7 +69,7 @@ async def list_operators(context: AdminContext) -> OperatorsAnswer:
     """Lists all operators by name. Uses the local replica if the control group does not respond."""
     try:
         return await context.meta.read(ListOperators(), deadline=context.deadline(ISSUE_SECONDS))
-    except (Unavailable, DeadlineExceeded):
+    except Unavailable, DeadlineExceeded:
         return context.meta.view.operators()
 
 
@@ -156,7 +156,7 @@ async def issue_operator(
         if old is None or old.key != signed.peer.key:
             await scopes.store_scope(context, name, signed.peer.key, role, scope)
         await context.meta.control(_build_add_command(signed, role, added_by, replace=True), deadline=deadline)
-    except (Unavailable, DeadlineExceeded, OutcomeUnknown):
+    except Unavailable, DeadlineExceeded, OutcomeUnknown:
         if old is None or old.key not in {b"", signed.peer.key} or (old.standing, old.role) != (Standing.ENABLED, role):
             if emergency is None:
                 raise

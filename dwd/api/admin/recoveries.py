@@ -112,6 +112,6 @@ def list_recovery_records(topology: Topology) -> tuple[RecoveryRecord, ...]:
                         groups_with_losses=document["losses"],
                     )
                 )
-            except (ValueError, KeyError, TypeError, DwError):
+            except ValueError, KeyError, TypeError, DwError:
                 continue
     return tuple(sorted(recoveries, key=lambda record: record.epoch))

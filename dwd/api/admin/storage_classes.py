@@ -94,7 +94,7 @@ async def list_tier_warnings(context: AdminContext, text: str) -> list[str]:
     try:
         async with asyncio.timeout(ASK_SECONDS):
             warning = await context.depots.describe_kept_versions(parse_remote_tier(text))
-    except (DwError, TimeoutError):
+    except DwError, TimeoutError:
         warning = f"cannot tell whether {text} keeps deleted objects; run `dwctl doctor`"
     return [warning] if warning else []
 

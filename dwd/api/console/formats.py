@@ -119,7 +119,7 @@ def json_rows(text: str) -> list[tuple[str, str]]:
     try:
         document = json.loads(text)
         return list(_flatten((), document)) if document and isinstance(document, dict) else []
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return []
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Awaitable, Sequence
-from typing import TypeVar
 
 import structlog
 from markupsafe import Markup
@@ -23,7 +22,6 @@ from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation
 from dwd.base.version import VERSION
 from dwd.objects.iam.directory import Directory
 
-T = TypeVar("T")
 LOAD_SECONDS = 10.0
 _log = structlog.get_logger("dwd.console")
 
@@ -98,7 +96,7 @@ class Frame:
         return await self._renderer.render(FRAME.template, "whole", values)
 
 
-async def load_with_timeout(loading: Awaitable[T]) -> T:
+async def load_with_timeout[T](loading: Awaitable[T]) -> T:
     """Waits for the values of a page or part. Raises DeadlineExceeded when they take too long."""
     try:
         async with asyncio.timeout(LOAD_SECONDS):

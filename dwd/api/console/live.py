@@ -117,7 +117,7 @@ class Live:
 
     async def stream_events(
         self, session: Session, view: View, parts: Iterable[tuple[Page, Part]]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Yields an empty chunk once the stream is admitted, and then its events. Raises Busy."""
         if self._closed or not self._has_room(session):
             raise Busy("console.streams", "too many live pages are open", hint="close some pages, or use another node")

@@ -71,7 +71,7 @@ class View:
         """Calls a method that changes something, or whose answer depends on who asks."""
         return await self.api.call(self.peer, self.role, method, fields)
 
-    def stream(self, method: str, /, **fields: object) -> AsyncGenerator[Any, None]:
+    def stream(self, method: str, /, **fields: object) -> AsyncGenerator[Any]:
         return self.api.stream(self.peer, self.role, method, fields)
 
     async def send(self, method: str, requests: AsyncIterator[Fields]) -> Any:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import asdict
-from typing import TypeVar
 
 from dwd.api.console.browsers import session_cookie
 from dwd.api.console.formats import format_sentence
@@ -18,7 +17,6 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import KIB
 
-T = TypeVar("T")
 FORM_BYTES_MAX = 64 * KIB
 LARGE_FORM_BYTES_MAX = 384 * KIB
 """The size limit of forms on pages with `has_large_forms`.
@@ -63,7 +61,7 @@ def build_error_reply(incoming: MountRequest, error: DwError, body: str, media_t
     return Reply(status=problem["status"], headers=headers, body=body.encode(errors="replace"))
 
 
-def find_action(actions: Mapping[str, T], form: Arguments) -> T:
+def find_action[T](actions: Mapping[str, T], form: Arguments) -> T:
     """Returns the handler of a posted form. Raises InvalidArgument."""
     if form["action"] not in actions:
         raise InvalidArgument("console.no_action", "this page does not support that action", hint="reload the page")

@@ -55,7 +55,7 @@ from dwd.net.middleware.request import Effect, Request
 from dwd.runtime.files import Buffer
 
 VISIT = "Visit"
-_Chunks = AsyncGenerator[Buffer | list[Buffer], None]
+_Chunks = AsyncGenerator[Buffer | list[Buffer]]
 _log = structlog.get_logger("dwd.console")
 
 

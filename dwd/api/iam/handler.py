@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TypeVar
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.middleware.fields import TEXT_CHARACTERS_MAX
@@ -25,8 +24,6 @@ from dwd.objects.authentication import Credential
 from dwd.objects.s3protocol.xml_write import element
 
 _TARGETS = ("UserName", "GroupName", "RoleName", "PolicyArn", "PolicyName")
-C = TypeVar("C", bound=Call)
-R = TypeVar("R")
 
 
 class IamApi:
@@ -62,7 +59,7 @@ class IamApi:
         await meta.refresh_view(deadline=self._context.deadline())
         require_grant(meta.view, credential)
 
-    async def run_change(self, run: Callable[[C], Awaitable[R]], call: C) -> R:
+    async def run_change[C: Call, R](self, run: Callable[[C], Awaitable[R]], call: C) -> R:
         """Runs an action, and starts it again whenever another node has changed its entity meanwhile."""
         deadline = self._context.deadline()
         async with self._changing:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from dwd.api.plugins.access import Access
 from dwd.base.frozen import frozen
@@ -19,7 +19,6 @@ from dwd.meta.core.control.state import Part
 from dwd.runtime import lazy
 from dwd.runtime.pacing import PACE_DEFAULT
 
-T = TypeVar("T")
 Condition = Callable[[Any], bool]
 """A predicate on the node's context that says whether something is in use. It reads only state in memory."""
 
@@ -111,7 +110,7 @@ class Extension:
     when: Condition
 
 
-class ExtensionPoint(Generic[T]):
+class ExtensionPoint[T]:
     """A list that features add to, such as console pages or alert rules. Entries are in registration order."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dwd.api.rest.core.operations import JSON, Operation
 from dwd.api.rest.core.problems import encode
@@ -52,7 +52,6 @@ IDEMPOTENCY_KEY = register_field(
 JSON_DEPTH_MAX = 16
 JSON_VALUES_MAX = 4_000
 """The most values in a JSON body. At this limit, converting a body stalls the event loop for a few milliseconds."""
-BodyT = TypeVar("BodyT", bound="RequestBody")
 _BODY_HEADERS = ("content-length", "transfer-encoding", "content-md5")
 _SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")
 
@@ -133,7 +132,7 @@ class Exchange:
                 hint="use a token with the role writer",
             )
 
-    async def read_document(self, model: type[BodyT], bytes_max: int) -> BodyT:
+    async def read_document[BodyT: RequestBody](self, model: type[BodyT], bytes_max: int) -> BodyT:
         """Reads the JSON body and validates it against `model`.
 
         Raises InvalidArgument rest.bad_body, and the errors of `read_json_object`.

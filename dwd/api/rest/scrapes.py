@@ -82,7 +82,7 @@ class Scrapes:
             if not self._waiting:
                 self._newest.clear()
 
-    async def _stream_rendering(self, text: _Rendering) -> AsyncGenerator[bytes, None]:
+    async def _stream_rendering(self, text: _Rendering) -> AsyncGenerator[bytes]:
         text.readers += 1
         if text not in self._sent:
             self._sent.append(text)

@@ -180,7 +180,7 @@ class UploadBody:
     def checksum(self) -> Checksum | None:
         return self._verifier.checksum
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the decoded body in buffers, and raises if verification fails. Call it only once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
             data = await (self._read_small_plain() if self._decoder is None else self._read_small_chunked())

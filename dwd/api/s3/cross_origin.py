@@ -58,7 +58,7 @@ def _try_load_rules(objects: Objects, bucket: str) -> tuple[CorsRule, ...]:
     """
     try:
         return _load_rules(objects, bucket)
-    except (Corrupt, Unavailable):
+    except Corrupt, Unavailable:
         return ()
 
 

@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from concurrent.futures import Executor
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource, UploadBody
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from dwd.objects.iam.issuer import SessionIssuer
 
 XML_TYPE = "application/xml"
-Document = TypeVar("Document")
 LoadIssuer = Callable[[], Awaitable["SessionIssuer"]]
 LoadIam = Callable[[], Awaitable[Callable[["Exchange", Credential, bytes], Awaitable["Reply"]]]]
 """Loads the handler of the IAM API, which also takes the caller's verified credential and the request body."""
@@ -102,7 +101,7 @@ class Exchange:
             step_seconds=self.options.step_seconds,
         )
 
-    async def parse_body(
+    async def parse_body[Document](
         self, read: Callable[[bytes], Work[Document]], bytes_max: int, *, own_checksum: bool = True
     ) -> Document:
         """Reads the whole body and parses it with `read`. Errors from reading, verifying and parsing propagate."""
@@ -163,7 +162,7 @@ class Reply:
     """Replaces the standard reason phrase in the status line."""
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Buffer = b""
-    stream: AsyncGenerator[Buffer | list[Buffer], None] | None = None
+    stream: AsyncGenerator[Buffer | list[Buffer]] | None = None
     ahead: list[Buffer] = field(default_factory=list)
     """Buffers that were prefetched from `stream`.
 

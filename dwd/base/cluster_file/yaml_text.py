@@ -221,7 +221,7 @@ def _join_surrogates(text: str, values_max: int) -> str:
         return text
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return _ESCAPE.sub(lambda match: json.loads(f'"{match[1]}"') if match[1] else match[0], text)
 

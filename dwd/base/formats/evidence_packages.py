@@ -114,7 +114,7 @@ def _hash_member(archive: zipfile.ZipFile, name: str) -> str:
     try:
         with archive.open(name) as member:
             return hashlib.file_digest(member, "sha256").hexdigest()  # type: ignore[arg-type]
-    except (zipfile.BadZipFile, zlib.error):
+    except zipfile.BadZipFile, zlib.error:
         return ""
 
 

@@ -98,7 +98,7 @@ def describe_differences(document: str, *, of_bucket: bool, as_minio: bool) -> l
     """Describes where a policy's author may expect another meaning. `as_minio` says which meaning the store applies."""
     try:
         statements = _read_statements(json.loads(document))
-    except (InvalidArgument, ValueError, RecursionError):
+    except InvalidArgument, ValueError, RecursionError:
         return []
     if of_bucket:
         return list(dict.fromkeys(_compare_bucket_statements(statements, as_minio=as_minio)))

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
@@ -22,8 +22,6 @@ from dwd.base.settings.kinds import Kind, OneOf
 
 BAD_VALUE = "settings.bad_value"
 
-T = TypeVar("T")
-
 
 class Stored(Protocol):
     """A source of the values that operators have set, such as `Topology`, the snapshot of cluster-wide state."""
@@ -34,7 +32,7 @@ class Stored(Protocol):
 
 
 @frozen
-class Layer(Generic[T]):
+class Layer[T]:
     """A setting's value at one level. `key` is empty for the default and tier levels, which are not stored."""
 
     level: Level
@@ -49,7 +47,7 @@ class Values:
     stored: Stored
     scope: Scope = CLUSTER
 
-    def __getitem__(self, setting: Setting[T]) -> T:
+    def __getitem__[T](self, setting: Setting[T]) -> T:
         return setting.resolve(self.stored, self.scope).value
 
 
@@ -61,7 +59,7 @@ It returns a clause that describes the problem, or an empty string if there is n
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
-class Setting(Generic[T]):
+class Setting[T]:
     """The declaration of a cluster setting. Raises InvariantViolation if a default is not an allowed value."""
 
     name: str
@@ -148,7 +146,7 @@ class Setting(Generic[T]):
         """
         try:
             return (self.kind.parse(text),) if text else ()
-        except (InvalidArgument, ValueError):
+        except InvalidArgument, ValueError:
             return ()
 
 

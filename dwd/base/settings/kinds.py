@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from dwd.base.choices import match_spelling
 from dwd.base.daily_window import DailyWindow, format_daily_window, parse_daily_window
@@ -19,7 +19,7 @@ from dwd.base.units import format_bytes, format_seconds
 T = TypeVar("T")
 
 
-class Kind(ABC, Generic[T]):
+class Kind[T](ABC):
     """The type of a setting's value, with its bounds."""
 
     @property

@@ -9,7 +9,7 @@ from __future__ import annotations
 import difflib
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import FieldValue, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.frozen import frozen
@@ -126,11 +126,10 @@ def field_error(
     )
 
 
-D = TypeVar("D", bound=Declared)
 _declared: dict[str, Declared] = {}
 
 
-def register_field(what: D) -> D:
+def register_field[D: Declared](what: D) -> D:
     """Registers a field with `dwctl validate`. Raises InvariantViolation for a duplicate name."""
     if _declared.setdefault(what.name, what) != what:
         raise InvariantViolation(f"duplicate field name {what.name}")

@@ -7,7 +7,6 @@ timestamp, so fragments with close IDs are mostly close on the disk too.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 from dwd.base.errors import Corrupt, DwError, NotFound
 from dwd.base.ids import DeviceId
@@ -26,10 +25,8 @@ from dwd.runtime.concurrency import map_concurrent, run_all
 
 SINGLES_AT_ONCE = 32
 
-T = TypeVar("T")
 
-
-def split_into_requests(items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def split_into_requests[T](items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
     """Splits fragments into lists of at most BATCH_FRAGMENTS_MAX and BLOCK_BYTES. A larger fragment is alone."""
     request: list[T] = []
     total = 0

@@ -25,7 +25,6 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -55,8 +54,6 @@ READ_ERRORS_MAX = 3
 """The number of unreadable fragments at which the device fails. One bad sector does not mean a dead disk."""
 
 _log = structlog.get_logger("dwd.blocks")
-
-R = TypeVar("R")
 
 
 class Device:
@@ -330,7 +327,7 @@ class Device:
             _log.error("device is not responding; abandoned on close", device=hex_id(self.id), path=str(self.path))
         self._unlock()
 
-    def run(self, work: Callable[[], R]) -> asyncio.Future[R]:
+    def run[R](self, work: Callable[[], R]) -> asyncio.Future[R]:
         """Runs `work` on one of the device's threads."""
         return asyncio.get_running_loop().run_in_executor(self._pool, work)
 

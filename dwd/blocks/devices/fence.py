@@ -39,7 +39,7 @@ class Fence:
             return
         try:
             self.epoch = max(self.epoch, LayoutEpoch(int(json.loads(self._files.read(self._path))["epoch"])))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             _log.warning(
                 "device fence is corrupt; the control group will set it again",
                 path=str(self._path),

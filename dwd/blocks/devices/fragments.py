@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
-from typing import Protocol, TypeAlias, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
@@ -25,7 +25,7 @@ BLOCKS_ASKED_MAX = 4_096
 BATCH_FRAGMENTS_MAX = 256
 """The maximum number of fragments in one call to `Fragments.get_many`."""
 
-WantedFragment: TypeAlias = tuple[FragmentKey, int]
+WantedFragment = tuple[FragmentKey, int]
 """A whole fragment to read, and its length."""
 
 

@@ -32,6 +32,6 @@ async def verify_fragment(held: HeldFragment, get: Get) -> HeldFragment:
     """Reads the whole fragment. Returns a copy of `held` whose `sound` field says whether the fragment is intact."""
     try:
         _ = await get(held.key, 0, held.length)
-    except (Corrupt, NotFound):
+    except Corrupt, NotFound:
         return replace(held, sound=False)
     return replace(held, sound=True)

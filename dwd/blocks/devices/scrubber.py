@@ -159,7 +159,7 @@ class DeviceScrub:
             if raw["format"] != FORMAT:
                 return ScrubState()
             return ScrubState(current=Pass(**raw["current"]), last=Pass(**raw["last"]))
-        except (DwError, ValueError, KeyError, TypeError):
+        except DwError, ValueError, KeyError, TypeError:
             return ScrubState()
 
 

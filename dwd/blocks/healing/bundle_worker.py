@@ -214,7 +214,7 @@ class BundleRewriter:
         )
         try:
             _MOVED.add((await self._meta.shard(group, command, deadline=self._new_deadline())).count)
-        except (OutcomeUnknown, InvariantViolation):
+        except OutcomeUnknown, InvariantViolation:
             raise
         except DwError as error:
             self._store.discard((new,))

@@ -116,7 +116,7 @@ class Converter:
         """Clears the row's `wanted` field, which names a desired scheme that the cluster is too small to store."""
         try:
             await self._catalogue.update_block(group, row, replace(row, wanted=""), deadline=deadline)
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             return RepairResult(outcome=Outcome.GONE)
         return RepairResult(outcome=Outcome.LATER)  # its fragments may still have to move
 

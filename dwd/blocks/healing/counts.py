@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
@@ -20,8 +19,6 @@ EXPOSED_MAX = 10_000
 
 A block is exposed if it is degraded and one more failure would make it unreadable.
 """
-
-K = TypeVar("K")
 
 
 @frozen
@@ -196,7 +193,7 @@ class WalkCounts:
             self.incoming.setdefault(home, Amount()).add(sign, sign * size)
 
 
-def _raise_amounts(amounts: dict[K, Amount], others: Mapping[K, Amount]) -> None:
+def _raise_amounts[K](amounts: dict[K, Amount], others: Mapping[K, Amount]) -> None:
     for key, other in others.items():
         if key not in amounts or other.blocks > amounts[key].blocks:
             amounts[key] = Amount(other.blocks, other.bytes)

@@ -11,7 +11,7 @@ almost free as the drain finishes.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
@@ -32,15 +32,13 @@ STRIDE_MAX = 1_021
 """The maximum step between sampled partitions. A larger step would sample too few partitions."""
 REPAIR_SAMPLE_ROWS = 5_000
 
-A = TypeVar("A")
-
 
 class Shards(Protocol):
     """The metadata calls that this module needs. `dwd.meta.client.MetaClient` provides them."""
 
     def shards(self) -> tuple[GroupId, ...]: ...
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts: ...
 

@@ -336,7 +336,7 @@ class ProfileKind(JobKind):
             await job.shard(group, UpdateBlock(old=old, new=new))
         except LeaseLost:
             raise
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             return False  # deleted, or repaired: the next pass finds it
         return False
 

@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
-from typing import TypeAlias
 
 from dwd.base import wire
 from dwd.base.blocks import Owner, StoredBlock
@@ -78,7 +77,7 @@ CHARGE_BYTES_MIN = BLOCK_BYTES // 64
 This limits how many small blocks are rebuilt at once.
 """
 
-_FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
+type _FragmentData = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum
-from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
@@ -20,8 +19,6 @@ from dwd.runtime.concurrency import fan_out
 
 ASKS_AT_ONCE = 16
 ASK_SECONDS = 10.0
-
-T = TypeVar("T")
 
 
 class FragmentState(Enum):
@@ -102,7 +99,7 @@ class Recount:
             asked, lambda device: list_absent(self._fragments, device, asked[device], deadline=deadline)
         )
 
-    async def _ask_devices(
+    async def _ask_devices[T](
         self, asked: Collection[DeviceId], query: Callable[[DeviceId], Awaitable[T]]
     ) -> dict[DeviceId, T | None]:
         views = self._topology.devices()

@@ -116,7 +116,7 @@ class Reencoder:
         )
         try:
             await commit(old, new)
-        except (OutcomeUnknown, LeaseLost, InvariantViolation):
+        except OutcomeUnknown, LeaseLost, InvariantViolation:
             raise  # the row may name the new block: if it does not, the orphan sweep finds its fragments
         except DwError as error:
             self._store.discard((new,))
@@ -155,6 +155,6 @@ class Reencoder:
 async def _apply_unless_gone(change: Awaitable[None]) -> ReencodeResult:
     try:
         await change
-    except (NotFound, Conflict):
+    except NotFound, Conflict:
         return ReencodeResult.GONE
     return ReencodeResult.STORED

@@ -329,7 +329,7 @@ class ReportWorker:
                 await self._catalogue.update_block(
                     self._group_of(report.owner), old, new, deadline=self._clock.monotonic() + CALL_SECONDS
                 )
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 continue
             except DwError:
                 self._reports.put_back((report, *waiting))

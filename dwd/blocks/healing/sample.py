@@ -155,7 +155,7 @@ class SampleWorker:
                     deadline=self._clock.monotonic() + BLOCK_SECONDS,
                     purpose=Purpose.REPAIR,
                 )
-            except (NotFound, Corrupt):
+            except NotFound, Corrupt:
                 sample.bad.append(index)
                 continue
             except DwError:

@@ -7,7 +7,6 @@ and by their gateway worker processes, which serve S3 requests.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeAlias
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId
@@ -35,7 +34,7 @@ class PinAnswer:
     """The devices that are nearly full. It is filled in only if the query has `checks_space` set."""
 
 
-AskPins: TypeAlias = Callable[[PinQuery], Awaitable[PinAnswer]]
+type AskPins = Callable[[PinQuery], Awaitable[PinAnswer]]
 
 
 def merge_answers(answers: Sequence[PinAnswer]) -> PinAnswer:

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -61,7 +61,7 @@ The per-node byte limits above already bound large payloads. The extra 4 MiB is 
 EXCHANGE = f"/{wire.SERVICE}/Exchange"
 LANE = f"/{wire.SERVICE}/Lane"
 
-Stream: TypeAlias = RpcClient[Pieces, memoryview, None, Buffer]
+type Stream = RpcClient[Pieces, memoryview, None, Buffer]
 T = TypeVar("T")
 
 
@@ -174,7 +174,7 @@ class FragmentClient(ABC):
         unanswered = partial(_translate_stream_error, moved)
         return RpcClient(connect, ScatteringCodec(), self._clock, unanswered=unanswered, limits=STREAM_LIMITS)
 
-    def _send(
+    def _send[T](
         self,
         node: NodeId,
         device: DeviceId,

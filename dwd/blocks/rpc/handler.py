@@ -13,7 +13,6 @@ import struct
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import TypeAlias
 
 import structlog
 
@@ -40,8 +39,8 @@ BACKGROUND_BYTES_MAX = 32 * MIB
 STREAM_LIMITS = ServerLimits(requests_max=2_048, window_bytes=64 * MIB)
 """The per-stream limits on running requests and on unsent response bytes."""
 
-Request: TypeAlias = Call[memoryview]
-Stream: TypeAlias = ServerStream[memoryview, Pieces, Buffer]
+type Request = Call[memoryview]
+type Stream = ServerStream[memoryview, Pieces, Buffer]
 
 _log = structlog.get_logger("dwd.blocks")
 

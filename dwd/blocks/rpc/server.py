@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 
@@ -16,8 +16,8 @@ from dwd.net.rpc.exchange.grpc_carriers import GrpcServed
 from dwd.net.rpc.server import RpcServer
 from dwd.runtime.files import Buffer
 
-Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
-PassOn: TypeAlias = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
+type Context = "grpc.aio.ServicerContext[Any, Any]"
+type PassOn = Callable[[DeviceId, BulkListener, Context], Awaitable[None]]
 """A callback that forwards a request for a bulk socket to the process that serves the device.
 
 A bulk socket is a direct connection that carries fragments without gRPC.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
@@ -32,8 +32,6 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.view import ControlView
-
-T = TypeVar("T")
 
 ASK_SECONDS = 20.0
 ELECTION_SECONDS = 3.0
@@ -86,7 +84,7 @@ class Survey:
             partial(plan_departure, facts, node, dead=dead, successor=successor, forecast=self.forecast)
         )
 
-    async def aside(self, work: Callable[[], T]) -> T:
+    async def aside[T](self, work: Callable[[], T]) -> T:
         """Runs a long computation off the event loop."""
         return await asyncio.to_thread(work)
 

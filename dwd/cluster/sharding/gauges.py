@@ -108,7 +108,7 @@ class Gauges:
                 size = self._databases.readers(group).run_in_transaction(_measure_database) if self._databases else 0
                 known = self._counts[group] = (position, counts, size)
             status = self._host.status(group)
-        except (Unavailable, NotFound, Corrupt, StorageFailed):
+        except Unavailable, NotFound, Corrupt, StorageFailed:
             return None
         _, counts, size = known
         return Leadership(

@@ -151,7 +151,7 @@ class MoveKind:
                     return
                 if _find_conflict(self._meta.view.topology(), shard, move):  # this node's copy may be behind
                     await self._raise_if_conflict_confirmed(shard, move)
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 await _repin(job, move, move.before)
                 raise
             source, target = (node_name(self._meta.view.topology(), node) for node in (move.source, move.target))

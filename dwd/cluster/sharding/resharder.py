@@ -21,7 +21,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -53,8 +53,6 @@ from dwd.raft.quorum_loss.plan import RecoveryOrder
 from dwd.raft.quorum_loss.sole_voter import make_sole_voter
 from dwd.runtime.worker import Progress
 
-T = TypeVar("T")
-
 CALL_SECONDS = 5.0
 SWITCHING_SECONDS = 0.02
 """The polling interval while the parents may close at any moment. It adds to the pause that requests see."""
@@ -69,7 +67,7 @@ _log = structlog.get_logger("dwd.sharding")
 class FoundingHost(Consensus, Protocol):
     """The part of `dwd.raft.host.host.Host` that resharding uses."""
 
-    async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
+    async def examine[T](self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
         """Calls `work` with the group's state machine, between two batches of entries, and returns the result."""
         ...
 
@@ -349,7 +347,7 @@ class Resharder:
                 await self._run_on_parent_copies(group, Mirrors.discard)
             self._mirrored.discard(group)
 
-    async def _run_on_parent_copies(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
+    async def _run_on_parent_copies[T](self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
         return await self._host.examine(
             group, lambda _machine: _run_or_discard_copies(work, self._databases.mirrors(group))
         )
@@ -384,7 +382,7 @@ def _are_all_voters_ready(change: Resharding) -> bool:
     return set(change.ready) >= set(change.voters)
 
 
-def _run_or_discard_copies(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
+def _run_or_discard_copies[T](work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
     """Runs `work` on the copies of a parent. On StorageFailed, discards the copies and raises Busy instead.
 
     A failed copy must not stop the parent's replica, whose own file is intact.

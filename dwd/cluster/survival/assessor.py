@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from dwd.base.ids import GroupId, LayoutEpoch
 from dwd.base.policy import Goal
@@ -22,9 +21,6 @@ from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, su
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import EVERY_BUCKET, GetCounts, GetHoldings, Holding
 from dwd.runtime.concurrency import fan_out
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 ASK_SECONDS = 5.0
 """The timeout for querying all shards."""
@@ -108,7 +104,7 @@ class Assessor:
         bucket, group = bucket_shard
         return (await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=deadline)).holdings
 
-    async def _query_all(self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
+    async def _query_all[K, T](self, things: Sequence[K], ask: Callable[[K, float], Awaitable[T]]) -> dict[K, T]:
         """Calls `ask` for all items concurrently, and returns the results that arrive before the timeout."""
         deadline = self._clock.monotonic() + ASK_SECONDS
         return await fan_out(things, lambda thing: ask(thing, deadline), at_once=ASKED_AT_ONCE)

@@ -22,7 +22,7 @@ async def explain(context: FeatureContext, _seen: ClusterSnapshot, name: str) ->
     snapshot = await alert_service(context).snapshot()
     try:
         return explain_alert(snapshot, await alert_service(context).find(snapshot, name))
-    except (InvalidArgument, NotFound):
+    except InvalidArgument, NotFound:
         return None
 
 

@@ -11,7 +11,7 @@ import secrets
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import SecretStr, ValidationError
 
@@ -27,7 +27,6 @@ from dwd.features.apply.memory import Memory
 from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES
 from dwd.meta.core.control.rows import Role
 
-T = TypeVar("T")
 ENTRIES_PER_TURN = 32
 NAMES_PER_NOTE_MAX = 50
 
@@ -245,7 +244,7 @@ class Planner:
         given = current.model_copy(update={key: getattr(wanted, key) for key in keys})
         try:
             calls = await handler.plan_put(name, given, with_random_secrets)
-        except (InvalidArgument, AlreadyExists):
+        except InvalidArgument, AlreadyExists:
             calls = []
         if calls and all(self._role in METHODS[PREFIX + call.method].roles for call in calls):
             return wanted
@@ -317,7 +316,7 @@ class Planner:
             problems.append(Problem((*path, *inner), error.message, error.hint or SCHEMA_HINT))
 
 
-async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
+async def iter_yielding[T](items: Iterable[T]) -> AsyncIterator[T]:
     """Yields the items, and lets the event loop run other tasks after every ENTRIES_PER_TURN items."""
     for count, item in enumerate(items, start=1):
         yield item

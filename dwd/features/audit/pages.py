@@ -59,7 +59,7 @@ async def _export(transfer: Transfer) -> Reply:
     form = view.arguments["format"] or "jsonl"
     name = f"audit.{form}"
 
-    async def iter_chunks() -> AsyncGenerator[Buffer, None]:
+    async def iter_chunks() -> AsyncGenerator[Buffer]:
         nonlocal name
         async with aclosing(view.stream("Audit/ExportAudit", filter=_parse_filter(view), format=form)) as pieces:
             async for piece in pieces:

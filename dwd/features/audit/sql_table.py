@@ -52,9 +52,7 @@ AUDIT = table(
 )
 
 
-async def scan_audit_rows(
-    history: FullLog, nodes: Mapping[NodeId, str], scan: Scan
-) -> AsyncGenerator[Iterable[Row], None]:
+async def scan_audit_rows(history: FullLog, nodes: Mapping[NodeId, str], scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     """Yields pages of matching rows. Raises whatever `FullLog` raises, and Unavailable without a quorum."""
     since, until = scan.period()
     texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
@@ -79,7 +77,7 @@ def _to_row(record: Record, nodes: Mapping[NodeId, str]) -> Row:
     }
 
 
-def _scan(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+def _scan(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     nodes = {row.node: row.name for row in context.meta.view.topology().nodes}
     return scan_audit_rows(retention_context(context).history, nodes, scan)
 

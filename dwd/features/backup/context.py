@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import field
 from pathlib import Path
-from typing import TypeVar
 
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.clock import Clock
@@ -23,8 +22,6 @@ from dwd.net.keys.keyring import Keyring
 from dwd.objects.context import Context
 from dwd.objects.damaged_versions import DamageScan
 from dwd.objects.transfer.remotes import Remotes
-
-V = TypeVar("V")
 
 
 def _refuse_damage_scan(**_: object) -> DamageScan:
@@ -66,7 +63,7 @@ class DrContext:
         """Returns a deadline in monotonic time."""
         return self.clock.monotonic() + seconds
 
-    def records(self, kind: str, shape: type[V]) -> Records[V]:
+    def records[V](self, kind: str, shape: type[V]) -> Records[V]:
         """Returns the store for the control Raft group's records of one kind, such as "backup.policy"."""
         return Records(kind, shape, meta=self.meta, ring=self.ring, clock=self.clock)
 

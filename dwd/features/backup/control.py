@@ -226,7 +226,7 @@ async def snapshot_records(dr: DrContext, known: _RecordsByKind) -> SavedRecords
             async for row in iter_local_records(dr, kind):
                 try:
                     of_kind.append(decrypt_record(dr, row, rule))
-                except (Corrupt, VersionRefused, ValueError):  # one damaged record must not stop every backup
+                except Corrupt, VersionRefused, ValueError:  # one damaged record must not stop every backup
                     left_out.append(f"the damaged record {row.path}")
                     current = -1
             known[kind] = (current, of_kind)

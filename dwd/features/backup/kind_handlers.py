@@ -199,7 +199,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         try:
             async with asyncio.timeout(OPEN_SECONDS):
                 return _describe_target(await open_named_repo(self._dr, name))
-        except (DwError, TimeoutError):
+        except DwError, TimeoutError:
             self.warnings.append(f"repository {name} cannot be opened, so exports omit its recipients and lock_days")
             return {}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -15,8 +15,6 @@ from dwd.features.drills.core.report import Check, Event, Report, format_recover
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.meta.jobs.kinds import RunningJob
-
-A = TypeVar("A")
 
 PATIENCE_SECONDS = 180.0
 POLL_SECONDS = 0.25
@@ -99,7 +97,7 @@ class DrillRun:
         """Records `span_ms`, the time span of lost writes, as the RPO. `basis` says how it was measured."""
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
 
-    async def poll_until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
+    async def poll_until[A](self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:
         """Polls `look` until `good` accepts its result, retrying on DwError. Raises DwError after PATIENCE_SECONDS."""
         await self.job.report(blocker=what)
         deadline, last = self.dr.deadline(PATIENCE_SECONDS), ""

@@ -177,7 +177,7 @@ class IntrusionWorker:
             else:
                 self._analyzer = None
                 await self._leaders.tell(leader, report)
-        except (Unavailable, Busy):
+        except Unavailable, Busy:
             self._unsent = report
         except OutcomeUnknown:
             return

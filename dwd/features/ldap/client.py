@@ -6,7 +6,6 @@ import asyncio
 import threading
 from collections.abc import Callable
 from contextlib import closing
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Unavailable
@@ -15,7 +14,6 @@ from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.store import LdapConfig
 from dwd.runtime.threads import start_thread_pool
 
-T = TypeVar("T")
 AVOID_SECONDS = 30.0
 """How long a server that has failed is tried last."""
 PENDING_MAX, PENDING_IN_OUTAGE_MAX = 64, 4
@@ -33,7 +31,7 @@ class LdapClient:
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
 
-    async def run(self, config: LdapConfig, lookup: Callable[[DirectoryReader], T]) -> T:
+    async def run[T](self, config: LdapConfig, lookup: Callable[[DirectoryReader], T]) -> T:
         """Returns the result of `lookup`, which starts over if a server fails. Raises Unavailable or Busy."""
         if not is_installed():
             raise Unavailable("ldap.not_installed", NOT_INSTALLED, hint="see `dwctl help ldap`")
@@ -51,7 +49,9 @@ class LdapClient:
             self._pending -= 1
             abandoned.set()
 
-    def _try_servers(self, config: LdapConfig, lookup: Callable[[DirectoryReader], T], abandoned: threading.Event) -> T:
+    def _try_servers[T](
+        self, config: LdapConfig, lookup: Callable[[DirectoryReader], T], abandoned: threading.Event
+    ) -> T:
         failures = []
         for server in sorted(config.settings.servers, key=self._is_avoided):
             if abandoned.is_set():

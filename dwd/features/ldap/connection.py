@@ -56,7 +56,7 @@ def normalize_dn(dn: str) -> str:
     """Returns a form that is the same however a DN is capitalized, spaced and escaped."""
     try:
         rdns = ldap.dn.str2dn(dn)
-    except (ldap.LDAPError, ValueError, TypeError):
+    except ldap.LDAPError, ValueError, TypeError:
         return dn
     return ",".join(
         "+".join(sorted(f"{name}={' '.join(value.split())!r}".lower() for name, value, _ in rdn)) for rdn in rdns
@@ -67,7 +67,7 @@ def build_rdn_filter(dn: str) -> str:
     """Returns a filter that the entry with this DN matches, and few others. It is empty for an invalid DN."""
     try:
         name, value, _ = ldap.dn.str2dn(dn)[0][0]
-    except (ldap.LDAPError, ValueError, TypeError, IndexError):
+    except ldap.LDAPError, ValueError, TypeError, IndexError:
         return ""
     return f"({name}={escape(value)})"
 
@@ -184,7 +184,7 @@ class Connection:
         """Reports why the first handshake failed, because libldap gives no reason for its own."""
         try:
             yield
-        except (ldap.SERVER_DOWN, ldap.CONNECT_ERROR):
+        except ldap.SERVER_DOWN, ldap.CONNECT_ERROR:
             if self._tls_failure:
                 raise Unavailable("ldap.unavailable", self._tls_failure) from None
             raise

@@ -449,7 +449,7 @@ class DirectoryReader:
                     self._user_base, f"(&{query}{self._people}{condition})", attributes
                 )
             ]
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise Unavailable("ldap.unavailable", f"an account has no readable {self.id_attribute}") from None
 
     def _find_primary_group(self, account: Account) -> list[str]:

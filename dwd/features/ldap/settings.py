@@ -119,7 +119,7 @@ def _check_servers(settings: LdapSettings) -> None:
     if settings.authority:
         try:
             new_client_context(settings.authority.encode())
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise InvalidField("authority", "the CA is not a certificate", hint="give it in PEM") from None
 
 

@@ -20,7 +20,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import pairwise
-from typing import TypeAlias
 
 from dwd.runtime.observability.query import Labels
 
@@ -29,7 +28,7 @@ MEAN, MIN, MAX, COUNT, SUM = "mean", "min", "max", "count", "sum"
 ENDED = "ended"
 _BUCKET = ".."
 
-Column: TypeAlias = "array[float]"
+type Column = "array[float]"
 Parts = dict[str, Column]
 Sample = dict[Labels, dict[str, float]]
 """One metric's values in one time slot. It maps each series's labels to its parts, such as `count` and `sum`."""

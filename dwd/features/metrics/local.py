@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import structlog
 
@@ -59,20 +59,19 @@ The query uses the coarsest resolution that divides its time window into at leas
 does, it uses the finest.
 """
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.observability")
 
 
 class Thread(Protocol):
     """Runs blocking functions on a background thread, one at a time."""
 
-    def __call__(self, work: Callable[[], T], /) -> asyncio.Future[T]: ...
+    def __call__[T](self, work: Callable[[], T], /) -> asyncio.Future[T]: ...
 
 
 class Turns(Protocol):
     """Runs a long computation on the event loop in small steps, so that other tasks can run in between."""
 
-    def __call__(self, work: Work[T], /) -> Awaitable[T]: ...
+    def __call__[T](self, work: Work[T], /) -> Awaitable[T]: ...
 
 
 @asynccontextmanager

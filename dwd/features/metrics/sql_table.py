@@ -66,7 +66,7 @@ METRICS = table(
 )
 
 
-async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def metric_rows(history: MetricHistory, clock: Clock, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     """Yields the table's rows in batches. Raises Unavailable if a node that matches the filter does not respond."""
     names, now_ms = scan.ranges("name"), clock.unix_ms()
 

@@ -19,7 +19,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import structlog
 
@@ -70,7 +69,6 @@ They may act on a node's memory, Raft itself, other regions or other servers. No
 """
 _VOTED_ON = ("Admin/DeleteObject", "Browsing/", "BucketRegions/", "Bulk/", "Conflicts/")
 """Methods that other regions also execute for strongly consistent buckets. The job's lease cannot fence those calls."""
-V = TypeVar("V")
 
 LOOK_SECONDS_MIN = 0.02
 LOOK_SECONDS_MAX = 2.0
@@ -342,7 +340,7 @@ class StepExecutor:
         self.entries[entry.path] = entry
         return entry
 
-    async def _retry(self, act: Callable[[], Awaitable[V]]) -> V:
+    async def _retry[V](self, act: Callable[[], Awaitable[V]]) -> V:
         """Retries a call until the control group answers or the job's lease is lost.
 
         A leader election must not leave the outcome of a step unknown.

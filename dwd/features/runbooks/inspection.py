@@ -160,7 +160,7 @@ class Inspection(DryRun):
         }
         try:
             return bool(lookups[reference.kind]())
-        except (NotFound, InvalidArgument):
+        except NotFound, InvalidArgument:
             return False
 
 

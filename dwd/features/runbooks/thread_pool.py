@@ -6,12 +6,8 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar, TypeVarTuple
 
 from dwd.features.runbooks.core.yield_hook import YIELD_HOOK
-
-V = TypeVar("V")
-Given = TypeVarTuple("Given")
 
 THREADS = 3
 """The pool size. It is one more than linting and dry runs can occupy, which leaves a thread for real runs."""
@@ -19,7 +15,7 @@ PAUSE_SECONDS = 0.000_5
 _POOL = ThreadPoolExecutor(THREADS, thread_name_prefix="runbooks")
 
 
-async def run_in_pool(work: Callable[[*Given], V], *arguments: *Given) -> V:
+async def run_in_pool[*Given, V](work: Callable[[*Given], V], *arguments: *Given) -> V:
     """Runs `work` in the runbook thread pool, and returns its result.
 
     While it evaluates expressions, the thread pauses often so that the event loop can run. Evaluation stops if the

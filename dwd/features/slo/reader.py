@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import field, replace
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
@@ -38,8 +37,6 @@ from dwd.meta.core.control.events.commands import ListEvents, Severity
 from dwd.meta.core.control.slo_counters.commands import QUARTER, ListTallies, SumTallies, TallySpan
 from dwd.meta.core.query import Query
 from dwd.meta.records import RecordCopy, Records
-
-A = TypeVar("A")
 
 EVENTS_MAX = 100
 EXCLUSIONS_MAX = 200
@@ -168,7 +165,7 @@ class SloReader:
         if new != old:
             await self._log.put(_RECORD_NAME, new)
 
-    async def read(self, query: Query[A]) -> A:
+    async def read[A](self, query: Query[A]) -> A:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def _now_capped_for_period(self, period: Period) -> int:

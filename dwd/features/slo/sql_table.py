@@ -34,7 +34,7 @@ SLO = table(
 )
 
 
-async def _scan(context: FeatureContext, _request: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def _scan(context: FeatureContext, _request: Scan) -> AsyncGenerator[Iterable[Row]]:
     yield map(_to_row, await SloReader(context.meta, context.clock).read_current_statuses())
 
 

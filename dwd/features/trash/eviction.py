@@ -6,7 +6,6 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from typing import TypeAlias
 
 import structlog
 
@@ -37,7 +36,7 @@ AGE_SHARE, SPAN_MS_MIN = 0.05, 250
 """The order of a bucket's entries across shards is exact to this share of their age."""
 FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
 
-Weights: TypeAlias = Mapping[Place, int]
+type Weights = Mapping[Place, int]
 
 _log = structlog.get_logger("dwd.meta")
 

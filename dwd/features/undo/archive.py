@@ -59,7 +59,7 @@ class Archive:
             ends.append(covered)
         return min(ends, default=manifest.cut)
 
-    async def iter_changes(self, prefix: str, after: str) -> AsyncGenerator[SavedChange, None]:
+    async def iter_changes(self, prefix: str, after: str) -> AsyncGenerator[SavedChange]:
         """Yields the writes, and the deletions of null versions, by key and then newest first."""
         first = sort_prefix(self._spec.bucket, prefix)
         position = max(first, sort_prefix(self._spec.bucket, after) + b"\0\0" + END)

@@ -47,9 +47,9 @@ BYTES_PER_SECOND_MIN = MIB
 @frozen
 class _SavedBody:
     length: int
-    stream: AsyncGenerator[Buffer, None]
+    stream: AsyncGenerator[Buffer]
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         return self.stream
 
     def checksum(self) -> None:
@@ -161,7 +161,7 @@ class Overwriter:
     async def _has_changed(self, item: Item) -> bool:
         return (await self._source.inspect(item.bucket, [item.latest_lookup]))[0].touched
 
-    async def _read(self, item: Item, deadline: float) -> AsyncGenerator[Buffer, None]:
+    async def _read(self, item: Item, deadline: float) -> AsyncGenerator[Buffer]:
         content, inline = encrypt_for_cluster(self._source, self._bucket, item)
         unsealer = Unsealer(self._source.keys, self._bucket, item.slot.key, content.sealing, b"")
         if inline is not None:

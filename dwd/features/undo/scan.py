@@ -52,7 +52,7 @@ class Scanner:
         self.is_archived = bool(archive and archive.is_complete)
         """Whether a continuous backup has every change, so that the trash is not needed."""
 
-    async def iter_pages(self, after: str = "") -> AsyncGenerator[Page, None]:
+    async def iter_pages(self, after: str = "") -> AsyncGenerator[Page]:
         """Yields the decisions for the keys after `after`. A page may be empty."""
         decisions, writes, compared = list[Decision](), 0, 0
         history: KeyHistory | None = None

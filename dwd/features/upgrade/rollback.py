@@ -212,7 +212,7 @@ async def describe_rollback_obstacle(jobs: JobStore) -> str:
             await jobs.plan(ROLLBACK, {}, force=False)
     except (SafetyRefused, Conflict) as error:
         return f"closed: {error.message}" + (f"; {error.hint}" if error.hint else "")
-    except (DwError, TimeoutError):
+    except DwError, TimeoutError:
         return UNCHECKED
     return ""
 

@@ -122,5 +122,5 @@ def _parse_absence(kind: AbsenceKind, row: SettingRow, node: str) -> Absence | N
         return Absence(
             kind=kind, node=NodeId(parse_hex_id(node)), notice=notice, since_ms=stamp_ms(row.changed), stored=row.value
         )
-    except (ValueError, AttributeError, InvalidArgument):
+    except ValueError, AttributeError, InvalidArgument:
         return None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
@@ -11,7 +11,7 @@ AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 
 
 @frozen
-class Query(Generic[AnswerT_co]):
+class Query[AnswerT_co]:
     """A query of one group's database, answered from a single read transaction."""
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NoSpace
@@ -17,8 +16,6 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import hex_id
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.view import ControlView
-
-T = TypeVar("T")
 
 KIND = "node.reclaimable"
 RETRY_SECONDS = 0.5
@@ -36,7 +33,7 @@ class SpaceWaiter:
     def __init__(self, view: ControlView, clock: Clock) -> None:
         self._view, self._clock = view, clock
 
-    async def retry(self, write: Callable[[], Awaitable[T]], refusal: NoSpace, deadline: float) -> T:
+    async def retry[T](self, write: Callable[[], Awaitable[T]], refusal: NoSpace, deadline: float) -> T:
         """Repeats a refused write while space is being reclaimed. Raises `refusal` if none comes in time."""
         until = min(deadline - WRITE_SECONDS, self._clock.monotonic() + WAIT_SECONDS_MAX)
         while self._clock.monotonic() < until and self._is_space_expected():

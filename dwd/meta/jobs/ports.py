@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.ids import GroupId, JobId
 from dwd.meta.core.control.commands import ControlCommand
@@ -14,8 +14,6 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import ShardCommand
-
-A = TypeVar("A")
 
 
 class JobView(Protocol):
@@ -48,11 +46,11 @@ class JobMeta(Protocol):
 
     async def refresh_view(self, *, deadline: float) -> None: ...
 
-    async def read(self, query: Query[A], *, deadline: float) -> A: ...
+    async def read[A](self, query: Query[A], *, deadline: float) -> A: ...
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
-    async def retry_on_wrong_shard(self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
+    async def retry_on_wrong_shard[A](self, work: Callable[[], Awaitable[A]], *, deadline: float) -> A:
         """Runs `work`, and runs it again if a shard that it used has been split or merged."""
         ...
 

@@ -192,7 +192,7 @@ class JobRunner:
         command = LeaseJob(job=row.job, node=self._node, lease_ms=int(self._options.lease * 1000))
         try:
             receipt = await self._meta.control(command, deadline=requested_at + self._options.propose)
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             return  # another node or an operator acted first
         # What was read before the lease may be stale: a runner's last cursor, or an operator's request to cancel.
         leased = (await self._meta.read(GetJob(job=row.job), deadline=requested_at + self._options.propose)).job

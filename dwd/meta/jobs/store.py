@@ -128,7 +128,7 @@ class JobStore:
         _ = await self._meta.control(AskJob(job=job, wish=wish), deadline=deadline)
         return await self.get(job, deadline=deadline)
 
-    async def watch(self, job: JobId, *, deadline: float) -> AsyncGenerator[JobRow, None]:
+    async def watch(self, job: JobId, *, deadline: float) -> AsyncGenerator[JobRow]:
         """Yields the row now and after each change, until the job ends or `deadline` passes. Raises NotFound."""
         last = await self.get(job, deadline=deadline)
         yield last

@@ -13,7 +13,7 @@ import secrets
 from collections.abc import Callable
 from dataclasses import field
 from functools import partial, reduce
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 from weakref import WeakValueDictionary
 
 from dwd.base import gates
@@ -32,8 +32,6 @@ from dwd.meta.records import retry_on_conflict
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
-
-V = TypeVar("V")
 
 DEFAULT = "default"
 """The name of the record, for kinds that have only one."""
@@ -70,12 +68,12 @@ class FormerFormat(Protocol):
     def combine(self, record: Stored, former: Stored, /) -> Stored: ...
 
 
-def keep_latest(_earlier: V, later: V) -> V:
+def keep_latest[V](_earlier: V, later: V) -> V:
     return later
 
 
 @frozen
-class RecordKind(Generic[V]):
+class RecordKind[V]:
     """Declares a kind of replicated record, and reads it from the local replica, which may be stale."""
 
     name: str
@@ -120,7 +118,7 @@ class RecordKind(Generic[V]):
         return reduce(lambda old, new: new if old == new else self.merge(old, new), values) if values else None
 
 
-class ReplicatedRecords(Generic[V]):
+class ReplicatedRecords[V]:
     """Writes the records of one kind. Only kinds with secrets need `ring`.
 
     A write returns once the local replica shows it. Other regions follow in the background. It raises Conflict before

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 import grpc
 import structlog
@@ -32,12 +32,11 @@ from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
 
 SILENT_SECONDS = 1.0
-A = TypeVar("A")
 
 LOOK_SECONDS = 0.1
 """The interval between checks for an unresponsive peer, while requests are pending."""
 
-_PendingRequest: TypeAlias = Pending[meta_pb2.Request, None, Any]
+type _PendingRequest = Pending[meta_pb2.Request, None, Any]
 _log = structlog.get_logger("dwd.meta")
 
 
@@ -57,7 +56,7 @@ class GrpcPeers:
         request = meta_pb2.Request(group=group, proposal=payload)
         return decode_outcome((await self._send_request(node, request, len(payload), deadline)).outcome)
 
-    async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Runs the query on the node, and returns its result."""
         question = codec.encode_question(query)
         request = meta_pb2.Request(group=group, question=question)

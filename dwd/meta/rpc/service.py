@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import grpc
 import structlog
@@ -48,7 +48,7 @@ SECONDS_MAX = 120.0
 ASIDE_BYTES = 128 * KIB
 """The proposal size above which validation runs on a thread. Validating 10,000 parts takes 20 ms."""
 
-_Stream: TypeAlias = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
+type _Stream = ServerStream[meta_pb2.Request, meta_pb2.Reply, Any]
 _log = structlog.get_logger("dwd.meta")
 
 

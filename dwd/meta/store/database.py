@@ -304,7 +304,7 @@ def read_applied_index(path: Path, vfs: str) -> int:
             return read_position(connection).index
         finally:
             connection.close()
-    except (apsw.Error, Corrupt):
+    except apsw.Error, Corrupt:
         return 0
 
 

@@ -219,7 +219,7 @@ class SqliteMachine:
             try:
                 with translate_db_errors("copying the database"):
                     return copy_database(live.path, target, vfs=self._vfs)
-            except (Corrupt, StorageFailed):
+            except Corrupt, StorageFailed:
                 if self._live.number == live.number:  # otherwise a snapshot replaced the source
                     raise
 
@@ -237,7 +237,7 @@ class SqliteMachine:
                 connection = database.connect(path, vfs=self._vfs)
                 _ = database.read_position(connection)  # now it holds all descriptors that it needs
             self._generations.point_to(path)
-        except (NoSpace, Busy):
+        except NoSpace, Busy:
             if connection is not None:
                 connection.close()
             self._files.rename(path, source)  # allows a retry

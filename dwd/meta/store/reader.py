@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from time import thread_time
-from typing import Any, TypeVar
+from typing import Any
 
 import apsw
 
@@ -34,8 +34,6 @@ from dwd.meta.store.machine import Live
 from dwd.meta.store.meter import Meter
 from dwd.raft.core.types import ZERO_INDEX
 
-A = TypeVar("A")
-
 THREADS = 2
 """The threads for long queries, shared by all groups of a node."""
 _LONG = (*shard_answer.LONG, *trail_read.LONG, CountRows)
@@ -55,7 +53,7 @@ class GroupReader:
         self._not_closed_at: int | None = None
         """A log index at which the shard was not closed. Only a log entry can close it, so this is checked once."""
 
-    def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
+    def answer[A](self, query: Query[A], *, index_min: LogIndex) -> A:
         """Runs the query and returns its result.
 
         Raises the query's own errors, Corrupt, or Unavailable if the database has not applied `index_min`.
@@ -63,13 +61,13 @@ class GroupReader:
         result: A = self.run_in_transaction(partial(self._dispatch_query, query, index_min), index_min=index_min)
         return result
 
-    def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
+    def run_in_transaction[A](self, work: Callable[[Reader], A], *, index_min: LogIndex) -> A:
         """Runs `work` in one read transaction. Retries if the read fails because the database file was replaced."""
         while True:
             live = self._live()
             try:
                 return self._run_transaction(live, work, index_min)
-            except (Corrupt, StorageFailed):
+            except Corrupt, StorageFailed:
                 if self._live().number == live.number:
                     raise
                 self.close()
@@ -80,7 +78,7 @@ class GroupReader:
             self._opened[1].close()
             self._opened = None
 
-    def _run_transaction(self, live: Live, work: Callable[[Reader], A], index_min: LogIndex) -> A:
+    def _run_transaction[A](self, live: Live, work: Callable[[Reader], A], index_min: LogIndex) -> A:
         try:
             if self._opened is None or self._opened[0] != live.number:
                 self.close()
@@ -141,11 +139,11 @@ class Readers:
         self._idle: list[GroupReader] = []
         self._closed = False
 
-    def run_in_transaction(self, work: Callable[[Reader], A], *, index_min: LogIndex = ZERO_INDEX) -> A:
+    def run_in_transaction[A](self, work: Callable[[Reader], A], *, index_min: LogIndex = ZERO_INDEX) -> A:
         """Runs `work`, which must be short, in a read transaction on the event loop."""
         return self._loop_reader.run_in_transaction(work, index_min=index_min)
 
-    async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
+    async def answer[A](self, query: Query[A], *, index_min: LogIndex) -> A:
         """Runs the query: a short one on the event loop, a long one on a thread."""
         if not isinstance(query, _LONG):
             return self._run_metered_query(self._loop_reader, query, index_min)
@@ -162,7 +160,7 @@ class Readers:
         while self._idle:
             self._idle.pop().close()
 
-    def _run_metered_query(self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
+    def _run_metered_query[A](self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
         began = thread_time()
         result = reader.answer(query, index_min=index_min)
         self._meter.record_query(self._group, query, thread_time() - began)

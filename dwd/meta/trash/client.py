@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, Stamp
@@ -22,8 +21,6 @@ from dwd.meta.core.shard.trash.commands import (
 )
 from dwd.meta.trash.buckets import DeletedBuckets, list_deleted_buckets
 from dwd.meta.trash.settings import trash_seconds
-
-A = TypeVar("A")
 
 
 class Trash:
@@ -98,7 +95,7 @@ class Trash:
                 if (bucket.name, bucket.created) not in left:
                     await DeletedBuckets(self._meta, self._clock).forget(bucket)
 
-    async def _ask_shards(self, bucket: str, ask: Callable[[GroupId], Awaitable[A]]) -> list[A]:
+    async def _ask_shards[A](self, bucket: str, ask: Callable[[GroupId], Awaitable[A]]) -> list[A]:
         async def ask_all() -> list[A]:
             return [await ask(group) for group in (self._meta.holders(bucket) if bucket else self._meta.shards())]
 

@@ -42,7 +42,7 @@ class DeletionWorker:
             deadline = self._clock.monotonic() + DELETE_SECONDS
             try:
                 await self._client.delete_bucket(name, deadline=deadline, begun_under=epoch)
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 continue  # the bucket is not empty, or another caller acted first
             except DwError as error:
                 failure = error  # it must not hold up the other buckets

@@ -248,7 +248,7 @@ class MembershipWorker:
                 changes.append(ConfigurationChange(kind=change.kind, member=member))
             request = changes[0] if len(changes) == 1 else JointChange(changes=tuple(changes))
             await self._host.change(group, request, deadline=deadline)
-        except (Busy, Conflict, DeadlineExceeded, NotLeader, SafetyRefused):
+        except Busy, Conflict, DeadlineExceeded, NotLeader, SafetyRefused:
             return False
         for applied in changes:
             if applied.kind is ChangeKind.REMOVE:

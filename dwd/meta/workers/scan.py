@@ -104,7 +104,7 @@ class ScanWorker:
             if status.failed is not None or status.quarantined is not None:
                 return None
             return await self._host.examine(group, _scan_next_rows)
-        except (NotFound, Unavailable, Corrupt):
+        except NotFound, Unavailable, Corrupt:
             return None  # the replica is gone, or is broken and will be replaced
 
 

@@ -137,7 +137,7 @@ def load(files: Files, path: Path, own: NodeId) -> Remembered:
                 for node, entry in list(document.get("hints", {}).items())[:HINTS_MAX]
             ),
         )
-    except (ValueError, KeyError, TypeError, AttributeError, DwError):
+    except ValueError, KeyError, TypeError, AttributeError, DwError:
         return Remembered(own=None, hints=())
 
 

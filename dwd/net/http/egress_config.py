@@ -164,7 +164,7 @@ def _read_authority(path: str) -> bytes:
     try:
         authority = read_keys(path, required=True).decode("ascii", "ignore")
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=authority)
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise _make_error("ca_file", f"{path} must contain certificates in PEM") from None
     except OSError as error:
         raise _make_error("ca_file", f"cannot read {path}: {error.strerror}") from None

@@ -146,7 +146,7 @@ def acknowledged_bytes(connection: socket.socket) -> int:
     """
     try:
         (count,) = _BYTES_ACKED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size))
-    except (OSError, ValueError, struct.error):  # a kernel without the counter answers with a shorter structure
+    except OSError, ValueError, struct.error:  # a kernel without the counter answers with a shorter structure
         return 0
     return int(count)
 
@@ -155,7 +155,7 @@ def has_ack_counter(connection: socket.socket) -> bool:
     """Returns whether the kernel has the counter that `acknowledged_bytes` reads."""
     try:
         return len(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTES_ACKED.size)) == _BYTES_ACKED.size
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

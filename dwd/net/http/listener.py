@@ -250,7 +250,7 @@ class Listener:
         """Accepts one connection, and returns whether there was one."""
         try:
             accepted, address = listening.accept()
-        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+        except BlockingIOError, InterruptedError, ConnectionAbortedError:
             return False
         except OSError as error:
             if classify_errno(error.errno) is not Meaning.SHORT or not self._reject_with_reserve(listening):
@@ -314,7 +314,7 @@ class Listener:
                 await self._attach_protocol(accepted, lambda: protocol)
                 is_attached = True
                 await protocol.closed.wait()
-        except (OSError, asyncio.CancelledError):
+        except OSError, asyncio.CancelledError:
             protocol.abort()
             if not is_attached:
                 accepted.close()
@@ -345,7 +345,7 @@ class Listener:
         """Accepts and closes one connection with a reserved descriptor. Returns False if even that fails."""
         try:
             accepted, address = RESERVED.call_with_reserve(listening.accept)
-        except (BlockingIOError, InterruptedError, ConnectionAbortedError):
+        except BlockingIOError, InterruptedError, ConnectionAbortedError:
             return True
         except OSError:
             return False

@@ -86,7 +86,7 @@ class SavedCertificates:
         try:
             box = read_bytes(self.directory / f"tls-{listener}.sealed")
             chain, _, key = self.keyring.open(box, context=b"tls:" + os.fsencode(source)).partition(b"\0")
-        except (OSError, DwError):
+        except OSError, DwError:
             return None
         return chain, key
 

@@ -41,7 +41,7 @@ def count_unsent_bytes(connection: socket.socket) -> int:
     """Returns the bytes that the kernel has not sent yet, or 0 if it cannot tell."""
     try:
         return int.from_bytes(fcntl.ioctl(connection.fileno(), _SIOCOUTQNSD, bytes(4)), sys.byteorder)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -49,7 +49,7 @@ def estimate_writable_bytes(connection: socket.socket) -> int:
     """Estimates how many bytes a nearly drained socket accepts at once. The kernel sizes its buffer for the link."""
     try:
         return connection.getsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF) // 2
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -70,7 +70,7 @@ async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, 
     try:
         watcher = _watchers.get(loop) or _watchers.setdefault(loop, _Watcher(loop))
         watcher.add(descriptor, wake)
-    except (OSError, ValueError):  # no descriptor is left for epoll, so the transport does the waiting
+    except OSError, ValueError:  # no descriptor is left for epoll, so the transport does the waiting
         _set_low_watermark(connection, 0)
         await asyncio.sleep(WAKE_SECONDS)
         return

@@ -74,7 +74,7 @@ def measure_backlog(listening: socket.socket) -> tuple[int, int]:
     """Returns the accept backlog's length and limit. Both are 0 if the kernel does not report them."""
     try:
         waiting, limit = _BACKLOG.unpack(listening.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BACKLOG.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0, 0
     return waiting, limit
 
@@ -97,7 +97,7 @@ def _measure_input(connection: socket.socket) -> tuple[int, int]:
     """Returns the milliseconds since data last arrived and the bytes received, or zeros if the kernel cannot tell."""
     try:
         silence_ms, size = _RECEIVED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0, 0
     return silence_ms, size
 

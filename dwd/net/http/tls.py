@@ -121,5 +121,5 @@ def require_certificates(authority: str, code: str) -> None:
     """Raises InvalidArgument with `code` if `authority` is neither empty nor CA certificates in PEM."""
     try:
         _ = authority and new_client_context(authority.encode())
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidArgument(code, "the CA file has no certificate", hint="pass it in PEM") from None

@@ -136,7 +136,7 @@ def _fips_error(code: str, why: str) -> SafetyRefused:
 def _run_test(test: Callable[[], bool]) -> bool:
     try:
         return test()
-    except (InternalError, InvalidSignature, UnsupportedAlgorithm, ValueError):
+    except InternalError, InvalidSignature, UnsupportedAlgorithm, ValueError:
         return False
 
 

@@ -27,7 +27,7 @@ def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
     """Reads an Ed25519 private key in PEM. Raises InvalidArgument, with a hint to run the command in `keygen`."""
     try:
         key = serialization.load_pem_private_key(read_keys(path), password=None)
-    except (OSError, ValueError, TypeError, UnsupportedAlgorithm):
+    except OSError, ValueError, TypeError, UnsupportedAlgorithm:
         key = None
     if not isinstance(key, Ed25519PrivateKey):
         hint = f"create one with `{keygen} FILE`"

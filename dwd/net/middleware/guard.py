@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Protocol
 
 from dwd.base.frozen import frozen
 from dwd.net.middleware.request import Request
@@ -34,7 +34,7 @@ class DocumentChange:
     after: bytes
 
 
-Change: TypeAlias = "Proposal | ReplicationChange | DocumentChange"
+type Change = "Proposal | ReplicationChange | DocumentChange"
 
 
 class Guard(Protocol):

@@ -12,7 +12,7 @@ def list_host_names(certificate: x509.Certificate) -> list[str]:
     """Returns the names and addresses that the certificate is for, in lower case."""
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return []
     values = (*names.get_values_for_type(x509.DNSName), *names.get_values_for_type(x509.IPAddress))
     return [str(value).lower() for value in values]

@@ -55,7 +55,7 @@ def find_issuer(certificate: bytes | x509.Certificate, bundle: bytes) -> x509.Ce
     for authority in parse_ca_bundle(bundle):
         try:
             parsed.verify_directly_issued_by(authority)
-        except (ValueError, TypeError, InvalidSignature):
+        except ValueError, TypeError, InvalidSignature:
             continue
         return authority
     return None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 import grpc
 
@@ -18,11 +17,8 @@ OVERDUE_SECONDS = 0.25
 If a connection loses every packet, gRPC can keep a call open until that connection times out.
 """
 
-Answer = TypeVar("Answer")
-Question = TypeVar("Question")
 
-
-async def call(
+async def call[Question, Answer](
     method: grpc.aio.UnaryUnaryMultiCallable[Question, Answer],
     request: Question,
     *,

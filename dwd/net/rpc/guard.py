@@ -159,7 +159,7 @@ class Guard(grpc.aio.ServerInterceptor):
                     return await behaviour(request, context)
                 finally:
                     self._live.remove_call(peer)
-            except (grpc.aio.BaseError, asyncio.CancelledError):
+            except grpc.aio.BaseError, asyncio.CancelledError:
                 status = "BROKEN_OFF"
                 raise
             except Exception as error:  # noqa: BLE001 - the edge: whatever a handler raises must leave as a status

@@ -11,7 +11,6 @@ import os
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
@@ -34,7 +33,6 @@ from dwd.runtime.wal_index import require_shared_mappings
 DISK_SECONDS = 10.0
 OPEN_TRIES = 3
 """A check that is already running does not format, and neither does the first that finds the directory empty."""
-T = TypeVar("T")
 
 
 @frozen
@@ -154,7 +152,7 @@ def _require_usable(directory: Path, data: Path) -> None:
     require_shared_mappings(directory)
 
 
-async def _call_disk(path: Path, work: Callable[[], T]) -> T:
+async def _call_disk[T](path: Path, work: Callable[[], T]) -> T:
     """Runs the work on a thread of its own, because the disk may hang."""
     try:
         return await asyncio.wait_for(asyncio.wrap_future(run_in_new_thread(work)), DISK_SECONDS)

@@ -15,7 +15,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -43,7 +42,6 @@ LOST_FRAGMENTS = "it lost fragments while it was offline"
 
 _UNKNOWN = KnownDevice(device=None, mount=Path("/"))
 
-R = TypeVar("R")
 _log = structlog.get_logger("dwd.node")
 
 
@@ -215,7 +213,7 @@ class DeviceOpener:
         setup, previous = self._setup, slot.content
         try:
             inspection = await self._inspect(slot)
-        except (DwError, OSError):
+        except DwError, OSError:
             slot.content = Content.UNKNOWN
             raise
         marker, replaced = inspection.marker, slot.id
@@ -321,5 +319,5 @@ class DeviceOpener:
         setup = self._setup
         return self._run_in_pool(slot, partial(inspect_directory, setup.files, slot.path, setup.cluster, setup.starts))
 
-    def _run_in_pool(self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
+    def _run_in_pool[R](self, slot: DeviceDir, work: Callable[[], R]) -> Awaitable[R]:
         return asyncio.get_running_loop().run_in_executor(self._pools[slot.path], work)

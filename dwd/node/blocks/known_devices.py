@@ -70,5 +70,5 @@ def parse_known_devices(content: bytes) -> dict[Path, KnownDevice] | None:
             )
             for path, entry in json.loads(content).items()
         }
-    except (ValueError, KeyError, TypeError, AttributeError, DwError):
+    except ValueError, KeyError, TypeError, AttributeError, DwError:
         return None

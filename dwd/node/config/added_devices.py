@@ -15,14 +15,11 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import wait
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from dwd.base.units import MIB
 from dwd.base.user_files import read_bytes
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
 from dwd.runtime.config.paths import ADDED_DEVICES, Paths
-
-T = TypeVar("T")
 
 
 def read_added_devices(paths: Paths, configured: Iterable[Path]) -> list[Path]:
@@ -31,7 +28,7 @@ def read_added_devices(paths: Paths, configured: Iterable[Path]) -> list[Path]:
         return _read_list(paths.identity)
     except FileNotFoundError:
         return [] if paths.known_devices.exists() else find_added_devices(configured)
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return find_added_devices(configured)
 
 
@@ -53,7 +50,7 @@ def encode_added_devices(paths: Paths, added: Sequence[Path]) -> bytes:
     return json.dumps({"identity_dir": str(paths.identity), "added": list(map(str, added))}, indent=2).encode() + b"\n"
 
 
-def _read_each(directories: Iterable[Path], read: Callable[[Path], T]) -> dict[Path, T]:
+def _read_each[T](directories: Iterable[Path], read: Callable[[Path], T]) -> dict[Path, T]:
     calls = {directory: run_in_new_thread(partial(read, directory)) for directory in directories}
     wait(calls.values(), timeout=CALL_SECONDS)
     return {directory: call.result() for directory, call in calls.items() if call.done() and not call.exception()}

@@ -98,7 +98,7 @@ def load_peers(files: Files, paths: Paths) -> dict[NodeId, str]:
     try:
         document = json.loads(files.read(paths.peers))
         return {NodeId(parse_hex_id(node)): str(address) for node, address in document.items()}
-    except (ValueError, AttributeError, DwError):
+    except ValueError, AttributeError, DwError:
         return {}
 
 

@@ -105,5 +105,5 @@ def _load(path: Path) -> dict[str, list[str]]:
     try:
         document = json.loads(path.read_text())
         return {str(directory): [str(token) for token in tokens] for directory, tokens in document.items()}
-    except (OSError, ValueError, TypeError, AttributeError):
+    except OSError, ValueError, TypeError, AttributeError:
         return {}

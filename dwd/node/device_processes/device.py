@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
-from typing import Any, TypeVar, TypeVarTuple
+from typing import Any
 
 from dwd.api.admin.gateway_workers import GatewayWorkerState
 from dwd.api.config import Gateway
@@ -32,9 +32,6 @@ from dwd.runtime.observability import increments, metrics, recent_lines
 from dwd.runtime.observability.increments import IncrementMerger
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
-
-Ts = TypeVarTuple("Ts")
-R = TypeVar("R")
 
 _REPLACED = metrics.counter(
     "dwd.devices.processes.replaced",
@@ -158,11 +155,13 @@ class DeviceProcess:
         self._supervisor.stop()
         _ = await asyncio.wait({self._running})
 
-    async def call(self, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
+    async def call[*Ts, R](self, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
         """Invokes a method of `DeviceServer` in the device process. Raises the method's errors, or Unavailable."""
         return await invoke(self._require_child().line, method, *arguments)
 
-    async def call_and_record_status(self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts) -> None:
+    async def call_and_record_status[*Ts](
+        self, method: Callable[[Any, *Ts], Awaitable[Status]], *arguments: *Ts
+    ) -> None:
         """Invokes a method of `DeviceServer` that returns the new status, and records that status."""
         child = self._require_child()
         self.record_status(child, await invoke(child.line, method, *arguments))

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, InvalidArgument, InvariantViolation, NotFound, SafetyRefused, Unavailable
@@ -33,8 +33,6 @@ from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.authority import create_authority, encrypt_authority_key
 from dwd.net.pki.trust import authority_name
 from dwd.runtime.concurrency import map_concurrent
-
-A = TypeVar("A")
 
 STEPS = (
     "make a new authority",
@@ -53,7 +51,7 @@ OPERATORS_MINUTES_MAX = 90 * 24 * 60
 class Control(Protocol):
     """The metadata reads that the CA jobs need."""
 
-    async def read(self, query: Query[A], *, deadline: float) -> A: ...
+    async def read[A](self, query: Query[A], *, deadline: float) -> A: ...
 
 
 class Certificates(Protocol):

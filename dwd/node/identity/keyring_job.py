@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator, Callable, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, Unavailable
@@ -31,8 +31,6 @@ from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.net.keys.keyring import Keyring, encrypt_keyring
 from dwd.net.pki.rewrap import Rewrapper
 
-A = TypeVar("A")
-
 STEPS = ("make the new key", "wrap keys anew", "retire the old key")  # stored text
 READ_SECONDS = 10.0
 PAGE = 500
@@ -44,7 +42,7 @@ ADOPTED_WITHIN = 100
 class Control(Protocol):
     """The metadata reads that the job needs."""
 
-    async def read(self, query: Query[A], *, deadline: float) -> A: ...
+    async def read[A](self, query: Query[A], *, deadline: float) -> A: ...
 
 
 class RotateKind(JobKind):

@@ -97,6 +97,6 @@ def _read_dwctl_context(path: Path) -> dict[str, Any] | None:
     """
     try:
         document = json.loads(read_text(path))
-    except (OSError, ValueError, DwError):
+    except OSError, ValueError, DwError:
         return None
     return document if isinstance(document, dict) and "operator" in document else None

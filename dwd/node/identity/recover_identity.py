@@ -294,7 +294,7 @@ def _get_user_name() -> str:
     sudo_user = os.environ.get("SUDO_USER", "")
     try:
         return sudo_user or getpass.getuser()
-    except (KeyError, OSError):
+    except KeyError, OSError:
         return f"user {os.getuid()}"
 
 

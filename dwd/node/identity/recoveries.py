@@ -49,7 +49,7 @@ def read_recoveries(files: Files, paths: Paths) -> tuple[Recovery, ...]:
     try:
         entries = json.loads(files.read(paths.identity_recovery_file))
         return tuple(Recovery(**{name: entry[name] for name in names}) for entry in entries)
-    except (ValueError, KeyError, TypeError, DwError):
+    except ValueError, KeyError, TypeError, DwError:
         _log.error("cannot read the record of identity recoveries", path=str(paths.identity_recovery_file))
         return ()
 

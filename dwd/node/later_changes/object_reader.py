@@ -8,7 +8,7 @@ from contextlib import aclosing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 from dwd.base.blocks import Handoff
 from dwd.base.errors import Corrupt, NotFound
@@ -34,8 +34,6 @@ from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import EncryptionMode
 from dwd.runtime.files import Buffer
-
-T = TypeVar("T")
 
 
 class SetAsideObject:
@@ -158,14 +156,14 @@ class SetAsideObject:
             raise NotFound("set_aside.no_bucket", f"the key of bucket {name} is lost")
         return live if live is not None and live.created == own.created else own
 
-    async def _read_control(self, work: Callable[[Reader], T]) -> T | None:
+    async def _read_control[T](self, work: Callable[[Reader], T]) -> T | None:
         """Returns None if the control group was not set aside in a usable state."""
         try:
             return await self._read(CONTROL_GROUP, work)
         except Corrupt:
             return None
 
-    async def _read(self, group: GroupId, work: Callable[[Reader], T]) -> T:
+    async def _read[T](self, group: GroupId, work: Callable[[Reader], T]) -> T:
         def run() -> T:
             with open_copy(self._context.files, self._directory, group, self._context.vfs) as reader:
                 return work(reader)

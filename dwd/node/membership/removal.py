@@ -112,7 +112,7 @@ def require_not_removed(files: Files, paths: Paths, identity: Identity) -> None:
     try:
         record = json.loads(files.read(paths.removal_marker))
         is_own = (record["cluster_id"], record["node_id"]) == (identity.cluster_id, hex_id(identity.node_id))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return
     if is_own:
         raise removed_self_error(identity.node_id, paths)

@@ -7,14 +7,13 @@ import errno
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import DeadlineExceeded
 from dwd.runtime.system_errors import build_shortage_error, translate_os_error
 
 CALL_SECONDS = 20.0
 CALLS_MAX = 4
-T = TypeVar("T")
 
 
 class DiskCalls:
@@ -26,7 +25,7 @@ class DiskCalls:
     def is_idle(self) -> bool:
         return all(call.done() for call in self._calls)
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Runs `work` on a new thread. Raises DeadlineExceeded, StorageFailed, Busy, or the error of `work`."""
         self._calls = [call for call in self._calls if not call.done()]
         if len(self._calls) >= CALLS_MAX:
@@ -39,7 +38,7 @@ class DiskCalls:
             raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond") from None
 
 
-def run_in_new_thread(work: Callable[[], T]) -> Future[T]:
+def run_in_new_thread[T](work: Callable[[], T]) -> Future[T]:
     """Starts `work` on a new thread. Raises Busy if the system cannot create one."""
     call = Future[T]()
     call.set_running_or_notify_cancel()

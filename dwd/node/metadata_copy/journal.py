@@ -65,7 +65,7 @@ class Journal:
             while index < end:
                 try:
                     entries = await self._source.log.read(group, LogIndex(index + 1), LogIndex(end), BATCH_BYTES)
-                except (NotFound, Corrupt):
+                except NotFound, Corrupt:
                     return False
                 index = entries[-1].index
                 is_last = (number, index) == (len(due), end)

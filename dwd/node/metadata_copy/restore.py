@@ -250,7 +250,7 @@ def _read_key(path: Path, hint: str) -> NodeKeyPair:
         return key_pair_of(bytes.fromhex(read_secret(path)))
     except OSError as error:
         raise InvalidArgument("metadata_copy.key", f"cannot read {path}: {error.strerror}", hint=hint) from None
-    except (ValueError, Corrupt):
+    except ValueError, Corrupt:
         raise InvalidArgument("metadata_copy.key", f"{path} is not a node's key file", hint=hint) from None
 
 

@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import wait
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, stamp_ms
@@ -34,10 +33,11 @@ MIRROR_REQUIRED = "mirror-required"
 START_SECONDS = 1.0
 """How long a start waits for the manifests if a disk may be hung."""
 _DISCARD = f"to discard the copy instead, remove the directory `{DIRECTORY}` from each device"
-T = TypeVar("T")
 
 
-def ask_devices(devices: Iterable[Path], read: Callable[[Path], T], seconds: float) -> tuple[dict[Path, T], list[str]]:
+def ask_devices[T](
+    devices: Iterable[Path], read: Callable[[Path], T], seconds: float
+) -> tuple[dict[Path, T], list[str]]:
     """Calls `read` on all devices in parallel, and waits up to `seconds`.
 
     Returns the results by device, and an error message for each device that failed or timed out.

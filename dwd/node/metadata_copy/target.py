@@ -312,7 +312,7 @@ class CopyTarget:
     async def _take_snapshot(self, writer: CopyWriter, group: GroupId) -> None:
         try:
             await writer.take_snapshot(group)
-        except (Busy, NotFound, Unavailable):  # the group is busy or gone, which is not the device's fault
+        except Busy, NotFound, Unavailable:  # the group is busy or gone, which is not the device's fault
             self._snapshot.back_off(self._context.clock.monotonic())
         else:
             self._snapshot.reset()

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from enum import IntEnum, auto
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import structlog
 
@@ -96,7 +96,7 @@ class IpcCall:
     deadline: float
 
 
-Handlers: TypeAlias = Mapping[Verb, Callable[[IpcCall], Awaitable[bytes]]]
+type Handlers = Mapping[Verb, Callable[[IpcCall], Awaitable[bytes]]]
 
 
 class IpcClient:

@@ -9,14 +9,11 @@ import math
 from collections.abc import Awaitable, Callable
 from functools import cache
 from types import GenericAlias
-from typing import Any, TypeVar, TypeVarTuple, get_type_hints
+from typing import Any, get_type_hints
 
 from pydantic import ConfigDict, TypeAdapter
 
 from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb
-
-Ts = TypeVarTuple("Ts")
-R = TypeVar("R")
 
 _JSON = ConfigDict(
     ser_json_bytes="base64", val_json_bytes="base64", ser_json_inf_nan="constants", hide_input_in_errors=True
@@ -24,7 +21,7 @@ _JSON = ConfigDict(
 """Bytes are sent as base64, because pydantic's hex encoding is too slow for megabytes on the event loop."""
 
 
-async def invoke(line: IpcClient, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
+async def invoke[*Ts, R](line: IpcClient, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
     """Calls `method` in the other process. Raises what the method raises, or Unavailable.
 
     There is no deadline, because a process that hangs is killed.

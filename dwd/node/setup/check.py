@@ -36,7 +36,7 @@ def _find_lost_metadata(settings: Settings, files: Files) -> Iterator[Fault]:
         require_nothing_to_restore(settings, files)
     except SafetyRefused as error:
         yield Fault(path="node.data_dir", message=error.message, hint=error.hint)
-    except (DwError, OSError):  # the other checks report directories that cannot be read
+    except DwError, OSError:  # the other checks report directories that cannot be read
         return
 
 
@@ -62,7 +62,7 @@ def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]
         if not identity.exists(paths.identity) or not portable.is_dir(paths.data):
             return
         node_identity = identity.load(paths.identity, clock=clock)
-    except (DwError, OSError):
+    except DwError, OSError:
         return
     try:
         check_owner(files, paths, cluster=node_identity.cluster_id, node=node_identity.node_id)

@@ -32,7 +32,7 @@ def find_due_certificate(folder: Path, clock: Clock) -> bytes | None:
         certificate = read_keys(folder / OPERATOR / "operator.pem")
         check_key_matches(certificate, read_keys(folder / OPERATOR / "operator.key"))
         life = get_validity_period(load_certificate(certificate))
-    except (OSError, DwError):
+    except OSError, DwError:
         return None
     is_due = (life.ends_unix_ms - clock.unix_ms()) * RENEW_AT < life.ends_unix_ms - life.begins_unix_ms
     return certificate if is_due else None

@@ -183,7 +183,7 @@ def _write_env(folder: Path, settings: Settings) -> None:
     """Rewrites the env file from the current settings, unless the owner has removed operator/s3.json."""
     try:
         key = json.loads((folder / OPERATOR / "s3.json").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return
     variables = s3_variables({**key, "endpoint": local_s3_url(settings)}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
     write_private(folder / ENV, "".join(f"{line}\n" for line in format_shell_exports(variables)).encode())

@@ -92,7 +92,7 @@ class _Child(ChildProcess):
         try:
             connection.send(request)
             return connection.receive()
-        except (OSError, MemoryError):
+        except OSError, MemoryError:
             self._process.kill()
             _ = self._process.wait()
             connection.close()

@@ -270,7 +270,7 @@ def _parse(data: bytes) -> dict[str, object]:
     except json.JSONDecodeError as error:
         message = f"This policy contains invalid Json (line {error.lineno})"
         raise policy_error(PolicyRule.JSON, message, line=error.lineno) from None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise policy_error(PolicyRule.JSON, "This policy contains invalid Json") from None
     if _count_slow_patterns(text) > SCANS_MAX:
         raise policy_error(PolicyRule.PATTERN, f"More than {SCANS_MAX} patterns in the policy have a ? between two *")

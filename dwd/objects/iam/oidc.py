@@ -93,7 +93,7 @@ class TokenVerifier:
         """
         try:
             header = jwt.get_unverified_header(token.partition(".")[0] + "..")  # the rest is decoded once, below
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             raise _build_token_error("it is not a JSON Web Token") from None
         if (algorithm := header.get("alg")) not in ALGORITHMS:
             raise _build_token_error(f"it must be signed with one of {', '.join(ALGORITHMS)}")
@@ -222,7 +222,7 @@ def _decode_claims(provider: Provider, token: str, key: PublicKey, algorithm: st
             issuer=provider.issuer,
             options={"require": ["exp", "sub"], "verify_exp": False, "verify_nbf": False, "verify_iat": False},
         )
-    except (jwt.InvalidSignatureError, jwt.InvalidKeyError):
+    except jwt.InvalidSignatureError, jwt.InvalidKeyError:
         return None
     except jwt.InvalidIssuerError:  # the signature has been verified
         issuer = json.loads(jwt.utils.base64url_decode(token.split(".")[1]))["iss"]
@@ -238,7 +238,7 @@ def _decode_claims(provider: Provider, token: str, key: PublicKey, algorithm: st
 def _load_key(key: str, algorithm: str) -> jwt.PyJWK | None:
     try:
         return jwt.PyJWK.from_json(key, algorithm)
-    except (jwt.PyJWTError, ValueError, TypeError, KeyError):
+    except jwt.PyJWTError, ValueError, TypeError, KeyError:
         return None
 
 

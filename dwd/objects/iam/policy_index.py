@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.iam.entities import Entity
@@ -17,12 +16,11 @@ from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import CONDITION_MARKS, list_documents_of, list_iam_policy_holders
 from dwd.runtime.turns import run_in_steps
 
-T = TypeVar("T")
 _Holder = tuple[Entity | None, str]
 """An IAM entity, or a bucket if the kind is None."""
 
 
-class PolicyIndex(Generic[T]):
+class PolicyIndex[T]:
     """Applies `find` to each stored policy that may have condition keys, and keeps the results that are not empty."""
 
     def __init__(self, find: Callable[[Policy], T]) -> None:

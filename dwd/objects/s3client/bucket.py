@@ -114,7 +114,7 @@ class HttpBucket:
                 await self._store.save(supported)
         return supported - self._refused
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Lists the objects under `prefix`, one page at a time."""
         query = [("list-type", "2"), ("encoding-type", "url"), ("prefix", prefix)]
         position = [("start-after", after)] if after else []
@@ -133,7 +133,7 @@ class HttpBucket:
             position = [("continuation-token", listing.token)] if listing.token else [("start-after", listing.last)]
             positions.advance(position)
 
-    async def iter_version_keys(self, prefix: str) -> AsyncGenerator[str, None]:
+    async def iter_version_keys(self, prefix: str) -> AsyncGenerator[str]:
         """Yields the key of every version, including objects hidden by a delete marker."""
         position: tuple[tuple[str, str], ...] = ()
         guard = LoopGuard()
@@ -279,7 +279,7 @@ class HttpBucket:
             # A server that checks the conditions of PUT may still ignore them here.
             async with self._enforce_precondition(key, precondition, check_first=True) as conditions:
                 answer = await self.executor.ask(replace(request, headers={**request.headers, **conditions}))
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             # An earlier try may have completed it, and its answer was lost.
             current, expected = await self.find(key), composite_etag([part.etag for part in parts])
             if current is None or current.etag != expected:

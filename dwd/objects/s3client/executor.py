@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from copy import copy
 from dataclasses import replace
-from typing import TypeVar
 
 import aiohttp
 
@@ -40,7 +39,6 @@ DETOURS_MAX = 2
 
 _SUCCESS = frozenset({200, 201, 204, 206})
 
-A = TypeVar("A")
 _REQUESTS = metrics.counter(
     "dwd.s3client.requests",
     "Requests to other S3 servers, by method and outcome",
@@ -105,7 +103,7 @@ class RequestExecutor:
         """Sleeps before a retry. The delay grows with the number of `failures`."""
         await asyncio.sleep(choose_retry_seconds(failures, self._server.rng))
 
-    async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
+    async def insist[A](self, act: Callable[[], Awaitable[A]]) -> A:
         """Repeats a call with back-off for as long as `should_retry` allows."""
         failures = 0
         while True:

@@ -86,7 +86,7 @@ class RemoteBucket(Protocol):
     @property
     def name(self) -> str: ...
 
-    def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Yields pages of the objects after the key `after`, in the server's order (usually UTF-8 byte order).
 
         A caller that stops early must close the generator.

@@ -60,7 +60,7 @@ class HttpReader:
         """Releases the connection if `chunks` will not be consumed."""
         self._response.close()
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         offset = checkpoint = self._wanted.start
         failures = 0
         try:

@@ -81,7 +81,7 @@ class SentBody:
             )
 
 
-async def _replay(pieces: list[Buffer]) -> AsyncGenerator[Buffer, None]:
+async def _replay(pieces: list[Buffer]) -> AsyncGenerator[Buffer]:
     for piece in pieces:
         yield piece
         await asyncio.sleep(0)

@@ -24,7 +24,7 @@ class HttpVersions:
         self.is_minio = False
         """Whether the last page came from MinIO. Behind a proxy, only the form of its host ID shows that."""
 
-    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion], None]:
+    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion]]:
         """Lists the versions of the keys that follow `after`, one page at a time."""
         position: tuple[tuple[str, str], ...] = (("key-marker", after),) if after else ()
         query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)))

@@ -26,6 +26,6 @@ def decode_digest(text: str, size: int) -> bytes | None:
     """Decodes a base64 digest. Returns None if it is invalid or not `size` bytes long."""
     try:
         digest = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
     return digest if len(digest) == size else None

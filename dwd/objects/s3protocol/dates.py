@@ -35,7 +35,7 @@ def parse_http_date(text: str) -> int | None:
         if parsed.tzinfo is None:
             parsed = parsed.replace(tzinfo=UTC)
         return int(parsed.timestamp())
-    except (ValueError, TypeError, IndexError, OverflowError):
+    except ValueError, TypeError, IndexError, OverflowError:
         return None
 
 
@@ -59,7 +59,7 @@ def parse_iso_date(text: str) -> int | None:
         return int(
             (parsed if parsed.tzinfo is not None else parsed.replace(tzinfo=UTC)).astimezone(UTC).timestamp() * 1_000
         )
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -49,7 +49,7 @@ def decode_header_text(value: str) -> str:
         parts.append(match)
     try:
         return b"".join(_decode_word(part[2], part[3]) for part in parts).decode()
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return value
 
 

@@ -113,7 +113,7 @@ def parse_document(data: bytes, root: str = "") -> Work[Element]:
             if offset + SLICE_BYTES < len(data):
                 yield
         element: Element = parser.close()
-    except (etree.XMLSyntaxError, ValueError, LookupError):
+    except etree.XMLSyntaxError, ValueError, LookupError:
         raise malformed_xml_error("not well-formed") from None
     return element
 

@@ -132,7 +132,7 @@ class PrefixView:
         self._whole = whole
         self._root = root
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Lists objects one page at a time, with the view's root removed from their keys."""
         async with aclosing(self._whole.pages(prefix=self._root + prefix, after=self._root + after)) as pages:
             async for page in pages:

@@ -65,7 +65,7 @@ class MeteredBody:
     def checksum(self) -> Checksum | None:
         return self._reader.checksum()
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         async with aclosing(self._reader.chunks()) as chunks:
             async for chunk in chunks:
                 yield chunk

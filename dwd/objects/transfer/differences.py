@@ -73,7 +73,7 @@ async def list_differences(comparison: Comparison, token: str) -> tuple[list[Dif
 def _parse_token(token: str) -> tuple[Position, int]:
     try:
         fields = json.loads(token) if token else [False, "", 0]
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         fields = None
     match fields:
         case [bool(in_target), str(after), int(skipped)] if skipped >= 0:

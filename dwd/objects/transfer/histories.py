@@ -24,7 +24,6 @@ class HasKey(Protocol):
     def key(self) -> str: ...
 
 
-V = TypeVar("V", bound=HasKey)
 V_co = TypeVar("V_co", bound=HasKey, covariant=True)
 
 
@@ -34,12 +33,12 @@ class VersionLister(Protocol[V_co]):
         """Whether the listing is guaranteed to be sorted by the keys' UTF-8 bytes."""
         ...
 
-    def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V_co], None]:
+    def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V_co]]:
         """Yields the versions and delete markers of the keys that follow `after`."""
         ...
 
 
-async def read_next_keys(lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
+async def read_next_keys[V: HasKey](lister: VersionLister[V], *, prefix: str, after: str) -> dict[str, list[V]]:
     """Lists the keys that follow `after`, each with its versions. The result is empty at the end of the listing.
 
     At most IMPORTED_VERSIONS_MAX + 1 versions are kept per key, so that callers can detect a key with too many.
@@ -57,7 +56,7 @@ async def read_next_keys(lister: VersionLister[V], *, prefix: str, after: str) -
     return by_key
 
 
-async def read_key_history(lister: VersionLister[V], key: str) -> list[V]:
+async def read_key_history[V: HasKey](lister: VersionLister[V], key: str) -> list[V]:
     """Returns the versions of one key. Stops reading once there are more than IMPORTED_VERSIONS_MAX."""
     versions: list[V] = []
     async with aclosing(lister.pages(prefix=key, after="", limit=KEY_PAGE_VERSIONS)) as pages:
@@ -69,7 +68,7 @@ async def read_key_history(lister: VersionLister[V], key: str) -> list[V]:
     return versions
 
 
-async def read_key_histories(
+async def read_key_histories[V: HasKey](
     lister: VersionLister[V], keys: Collection[str], *, prefix: str, after: str
 ) -> dict[str, list[V]]:
     """Returns the versions of each of `keys`.

@@ -47,7 +47,7 @@ class OwnReader:
     def length(self) -> int:
         return self._reader.range.end - self._reader.range.start
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         return self._reader.chunks()
 
     async def close(self) -> None:
@@ -65,7 +65,7 @@ class OwnBucket:
         self._objects = objects
         self._clock = clock
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Lists the objects under `prefix`, one page at a time."""
         more = True
         while more:

@@ -46,7 +46,7 @@ class OwnVersions:
             message = f"the source has Object Lock, but bucket {self._name} does not"
             raise InvalidArgument("transfer.needs_object_lock", message, hint="enable Object Lock on it")
 
-    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow], None]:
+    async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow]]:
         """Lists the versions of the keys that follow `after`, one page at a time."""
         row = await bucket_row(self._context, self._name, deadline=self._new_deadline())
         await require_listable_prefix(self._context, row, prefix, with_versions=True, deadline=self._new_deadline())

@@ -96,7 +96,7 @@ async def find_local_owner(
                 theirs = await (await remotes.bucket(reservation.remote, reservation.bucket)).find(ours.key)
                 if _is_same_write(ours, await local.find(ours.key)):  # the owner has not changed it meanwhile
                     return reservation if _is_same_write(ours, theirs) else None
-    except (DwError, TimeoutError):
+    except DwError, TimeoutError:
         owner = f"{reservation.owner} (or a copy of it: remote {reservation.remote} did not answer)"
         reservation = replace(reservation, owner=owner)
     is_typical = any(re.match(reservation.key_pattern, file.key) for page in pages for file in page)

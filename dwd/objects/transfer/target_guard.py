@@ -148,7 +148,7 @@ class _GuardedTarget(PrefixView):
         self._refusal: Conflict | None = None
         """Why an earlier mirror forbids any change. A sweep goes on past a failed write, but not a failed listing."""
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Lists the keys that are not reserved. It jumps over a reserved prefix, which may hold millions."""
         if self._refusal is not None:
             raise self._refusal

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
 from dwd.raft.core.apply import has_entries_to_apply, take_entries_to_apply
@@ -15,8 +13,6 @@ from dwd.raft.core.receive_vote_reply import receive_vote_reply
 from dwd.raft.core.replicate import replicate_to_peers
 from dwd.raft.core.state import State
 from dwd.raft.core.types import HardState, WriteId
-
-_T = TypeVar("_T")
 
 COMMIT_LAG_MAX = 1024
 """Once the commit index on disk lags by this many entries, the current one is saved with the next new entries.
@@ -78,7 +74,7 @@ def take_effects(state: State) -> Effects:
     return effects
 
 
-def _drain(items: list[_T]) -> tuple[_T, ...]:
+def _drain[T](items: list[T]) -> tuple[T, ...]:
     if not items:
         return ()
     drained = tuple(items)

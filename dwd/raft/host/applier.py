@@ -17,7 +17,6 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -42,7 +41,6 @@ delay early. The delay is shorter than GATHER_SECONDS to keep these reads fresh.
 GATHER_ENTRIES = 128
 """A batch starts without delay once this many entries are queued."""
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 
@@ -111,7 +109,7 @@ class Applier:
         self._soon = True
         self._schedule_batch()
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Runs `work` on the machine's work queue, after the batch that is being applied."""
         self._open_machines.mark_used(self)
         return await self._lane.submit(work)

@@ -112,7 +112,7 @@ class Copies:
         rate = options.snapshot_bytes_per_second
         self._rate_limiter = TokenBucket(clock, rate=rate, burst=max(rate / 10, PACE_BURST_CHUNKS * CHUNK_BYTES))
 
-    async def serve(self, request: SnapshotRequest, make: MakeCopy) -> AsyncGenerator[SnapshotItem, None]:
+    async def serve(self, request: SnapshotRequest, make: MakeCopy) -> AsyncGenerator[SnapshotItem]:
         """Yields a header, then the requested chunks. Calls `make` if no existing copy is recent enough.
 
         Raises NotFound (the copy to resume from is gone), Corrupt (no such range), Busy, NoSpace, StorageFailed.

@@ -31,7 +31,7 @@ class PeerHandler:
         """Reports that the stream to or from `node` broke."""
         self._engine.report_unreachable(node)
 
-    async def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def serve_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         """Streams a snapshot. Tells the core when the transfer completes or fails, so log replication can resume."""
         del node
         replica = self._engine.replicas.get(request.group)

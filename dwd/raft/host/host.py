@@ -9,7 +9,6 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -46,7 +45,6 @@ from dwd.runtime.observability import tracing
 from dwd.runtime.serial import Lanes
 from dwd.runtime.tasks import Tasks
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 HOUSEKEEPING_TICKS = 10
@@ -319,7 +317,7 @@ class Host(HostView):
         """
         await self._quarantines.begin(self._require_replica(group), reason)
 
-    async def examine(self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
+    async def examine[T](self, group: GroupId, work: Callable[[StateMachine], T]) -> T:
         """Calls `work` with the group's state machine, and returns the result.
 
         `work` runs on the machine's work queue between two batches of entries, so it must be short. Raises NotFound,

@@ -231,7 +231,7 @@ class Lifecycle:
             if log.doubt is Doubt.CORRUPT:
                 raise Corrupt("raft.log_corrupt", "the log of this replica has gaps", group=log.group)
             await self._open_replica(log)
-        except (StorageFailed, Busy):
+        except StorageFailed, Busy:
             raise
         except DwError as error:
             _log.critical("group cannot serve on this node", group=log.group, error=str(error))

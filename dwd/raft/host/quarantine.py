@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import structlog
 
@@ -25,7 +24,6 @@ from dwd.raft.host.replica import Replica
 from dwd.raft.ports import StateMachine
 from dwd.raft.telemetry import QUARANTINES
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 
@@ -49,7 +47,7 @@ class Quarantines:
         replica.applier.halt()
         try:
             await self.run_on_machine(replica, lambda machine: machine.quarantine(reason))
-        except (NoSpace, Busy):
+        except NoSpace, Busy:
             replica.applier.resume()
             raise
         if replica.closed or replica.quarantined is not None:
@@ -58,7 +56,7 @@ class Quarantines:
         _log.error("replica is quarantined", **replica.names(), reason=reason)
         replica.begin_quarantine(reason)
 
-    async def run_on_machine(self, replica: Replica, work: Callable[[StateMachine], T]) -> T:
+    async def run_on_machine[T](self, replica: Replica, work: Callable[[StateMachine], T]) -> T:
         """Runs `work` on the state machine and propagates its errors.
 
         Corrupt also stops the replica, and StorageFailed stops the node.

@@ -23,7 +23,6 @@ from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 import google_crc32c
 import structlog
@@ -44,7 +43,6 @@ from dwd.raft.transport import SnapshotChunk, SnapshotHeader, SnapshotItem, Snap
 from dwd.runtime.serial import Lane, Lanes
 from dwd.runtime.tasks import Tasks
 
-T = TypeVar("T")
 _log = structlog.get_logger("dwd.raft")
 
 BREAKS_MAX = 8
@@ -292,7 +290,7 @@ class Transfers:
         transfer.header = header
         try:
             await self._run_io(transfer, begin)
-        except (Unavailable, Busy, Corrupt):
+        except Unavailable, Busy, Corrupt:
             transfer.restart()
             raise
         _log.info(
@@ -351,7 +349,7 @@ class Transfers:
             raise Unavailable(SLOW, f"no snapshot data received for {seconds:g} s") from error
         except StopAsyncIteration:
             return None
-        except (Unavailable, Busy, NotFound, Corrupt):
+        except Unavailable, Busy, NotFound, Corrupt:
             raise
         except DwError as error:
             # A fault on the sender, such as a failed disk, must not stop this node.
@@ -375,7 +373,7 @@ class Transfers:
     def _keep_partial_file(self, transfer: _Transfer) -> None:
         self._partial_files[transfer.file.path] = self._clock.monotonic()
 
-    async def _run_io(self, transfer: _Transfer, work: Callable[[], T]) -> T:
+    async def _run_io[T](self, transfer: _Transfer, work: Callable[[], T]) -> T:
         """Runs file I/O, and renews the sender's copy for as long as that takes.
 
         The work runs in order per group, so a canceled transfer's work cannot overlap with the next one's.

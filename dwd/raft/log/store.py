@@ -173,7 +173,7 @@ class RaftLog:
         runs = index.locate_entries(first, stored_last, bytes_max)
         try:
             entries = await asyncio.to_thread(self._read_runs, runs, first)
-        except (StorageFailed, Corrupt):
+        except StorageFailed, Corrupt:
             current = self._groups.get(group)
             if current is not index or first < current.first:
                 raise NotFound(
@@ -212,7 +212,7 @@ class RaftLog:
         note = LogNote(changes=(Compaction(group=group, position=position),))
         try:
             _ = await self._writer.submit([frame], note=note, done=on_written)
-        except (Busy, NoSpace, StorageFailed):
+        except Busy, NoSpace, StorageFailed:
             _log.info("log compaction deferred", group=group)
 
     def bytes_held(self, group: GroupId) -> int:

@@ -141,9 +141,7 @@ class RaftService:
             hint="run `dwd rejoin` on the node with the older epoch",
         )
 
-    async def fetch_snapshot(
-        self, request: pb.SnapshotRequest, context: Context
-    ) -> AsyncGenerator[pb.SnapshotItem, None]:
+    async def fetch_snapshot(self, request: pb.SnapshotRequest, context: Context) -> AsyncGenerator[pb.SnapshotItem]:
         await self.check_epoch(caller_node(context), request.epoch)
         items = self.require_handler().serve_snapshot(caller_node(context), decode.snapshot_request(request))
         async with aclosing(items):

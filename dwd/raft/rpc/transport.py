@@ -105,7 +105,7 @@ class GrpcTransport:
         if len(appends) < len(parcels):
             lanes[0].send(group, [parcel for parcel in parcels if not isinstance(parcel, Append)])
 
-    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         stub = wire.RaftStub(self._channels.to(node, ChannelKind.BULK))
         with translate_grpc_errors(sent=False):
             message = encode.snapshot_request(request)

@@ -10,7 +10,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.crdt.clock import region_of
@@ -37,7 +36,6 @@ from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.regions.replication.quorum import VERSIONS_AT_ONCE, AskToCarry, read_key_state, retry_until_accepted
 from dwd.runtime.concurrency import for_each_concurrent
 
-T = TypeVar("T")
 ASK_SECONDS = 10.0
 COMMIT_SECONDS = 1.0
 """The time that is kept back from the request's deadline for the commit."""
@@ -60,7 +58,7 @@ class ConditionalWriter:
     def __init__(self, context: Context, links: Links, decider: Decider) -> None:
         self._context, self._links, self._decider = context, links, decider
 
-    async def write(
+    async def write[T](
         self,
         row: BucketRow,
         key: str,

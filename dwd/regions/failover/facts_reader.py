@@ -100,7 +100,7 @@ class FactsReader:
                 return await read_backlogs(self._meta, deadline=deadline), True
         except InvariantViolation:
             raise
-        except (DwError, TimeoutError):
+        except DwError, TimeoutError:
             return self._lag.backlogs, False
 
     def _group_backlogs(self, federation: Federation, backlogs: Sequence[Backlog]) -> dict[str, dict[str, Arrears]]:

@@ -17,7 +17,6 @@ import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
@@ -35,7 +34,6 @@ RECONNECT_SECONDS = 10.0
 Otherwise, TCP's backoff would stall the old connections long after the endpoint has returned.
 """
 
-T = TypeVar("T")
 Ping = Callable[[str, float], Awaitable[bool]]
 """Returns whether the endpoint at an address answers within the given seconds."""
 
@@ -80,7 +78,7 @@ class EndpointSelector:
             self._endpoints[address].is_fallback = address not in addresses
         return combined
 
-    async def try_in_turn(
+    async def try_in_turn[T](
         self, addresses: Sequence[str], attempt: Callable[[str], Awaitable[T | None]], ping: Ping
     ) -> T | None:
         """Runs `attempt` on one endpoint after another, and returns the first result that is not None.
@@ -107,7 +105,7 @@ class EndpointSelector:
             raise first_error(failures) from failures
         return result
 
-    async def _wait_for_result(
+    async def _wait_for_result[T](
         self,
         addresses: Sequence[str],
         start: Callable[[str], None],

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from enum import IntEnum
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 from dwd.base.frozen import frozen
 from dwd.base.regions import Region
 
-AnswerT_co = TypeVar("AnswerT_co", covariant=True)
 A = TypeVar("A")
 
 UNKNOWN_METHOD = "rpc.unknown_method"
@@ -27,7 +26,7 @@ class Audience(IntEnum):
 
 
 @frozen
-class Ask(Generic[AnswerT_co]):
+class Ask[AnswerT_co]:
     """The base class of idempotent requests to another region. The type parameter is the type of the reply.
 
     Each request class and reply class needs a protobuf message with the same name and fields (`dwd.meta.codec`).
@@ -52,7 +51,7 @@ R = TypeVar("R", bound=Ask[Any])
 class Links(Protocol):
     """This node's connections to the other regions."""
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         """Sends a request to any node of the region, and returns the reply.
 
         Raises the handler's DwError. Raises Unavailable or DeadlineExceeded if no node answers, although one may have
@@ -60,6 +59,6 @@ class Links(Protocol):
         """
         ...
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         """Registers a request type's handler, which is passed the calling region, as authenticated by certificate."""
         ...

@@ -259,7 +259,7 @@ class ObjectReplicator:
         ends, storage_class = list(accumulate(content.list_sizes)), decode_if_extended(content.headers).storage_class
         is_replaced = False
 
-        async def list_blocks(offset: int) -> AsyncGenerator[PlacedBlock, None]:
+        async def list_blocks(offset: int) -> AsyncGenerator[PlacedBlock]:
             nonlocal is_replaced
             while (parcel := await self._read_version(version.slot, offset)) and (
                 parcel.entry.register.dot == version.register.dot

@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
@@ -36,8 +35,6 @@ from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.upload import HASH_INLINE_BYTES_MAX, Target
 from dwd.regions.replication.messages import Offered, Piece
 from dwd.runtime.files import Buffer
-
-A = TypeVar("A")
 
 _WIRE_PACKER = Packer(level=1, cipher=None)
 
@@ -237,7 +234,7 @@ def _unpack_and_verify(piece: Piece, bytes_max: int) -> Buffer:
     return data
 
 
-async def _offload_if_large(context: Context, work: Callable[[Piece], A], piece: Piece) -> A:
+async def _offload_if_large[A](context: Context, work: Callable[[Piece], A], piece: Piece) -> A:
     if piece.length <= HASH_INLINE_BYTES_MAX:
         return work(piece)
     return await asyncio.get_running_loop().run_in_executor(context.hashing, work, piece)

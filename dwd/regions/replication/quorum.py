@@ -17,7 +17,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from dwd.base import backoff
 from dwd.base.crdt.register import merge
@@ -36,7 +35,6 @@ from dwd.regions.replication.object_replicator import ObjectReplicator
 from dwd.regions.replication.receiver import find_entries
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
-A = TypeVar("A")
 ASK_SECONDS = 10.0
 PATIENCE_SECONDS = 10.0
 """How long a step is retried after transient errors."""
@@ -201,7 +199,7 @@ class Quorum:
             raise first_error(failures) from failures
         return missing if len(missing) > failures_max else {}
 
-    async def _retry_with_backoff(self, step: Callable[[], Awaitable[A]]) -> A:
+    async def _retry_with_backoff[A](self, step: Callable[[], Awaitable[A]]) -> A:
         deadline, pause = min(self._deadline, self._clock.monotonic() + PATIENCE_SECONDS), AGAIN_SECONDS_MIN
         while True:
             try:

@@ -118,7 +118,7 @@ class RemoteVersion:
         inline = None if reply.inline is None else payload_codec.import_inline(keys, self.row, key, reply.inline)
         return payload_codec.import_content(keys, self.row, key, reply.content), inline
 
-    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer]:
         """Yields the bytes of a range.
 
         The source region pins the version during the download, so that its blocks are not deleted. A started download

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Generic, TypeVar
 
 from dwd.base.regions import Region
 from dwd.meta.view import ControlView
 from dwd.runtime.concurrency import iter_with_pauses
 
-A = TypeVar("A")
 
-
-class SelectedBuckets(Generic[A]):
+class SelectedBuckets[A]:
     """The buckets for which `select` returns a value. It gets this region and the name of a bucket that exists.
 
     `select` may depend only on those two, and on the bucket's row, documents and ID.

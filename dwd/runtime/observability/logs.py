@@ -230,7 +230,7 @@ class _LineWriter:
             with _write_lock:
                 self._stream.write(line + "\n")
                 self._stream.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             _DROPPED.add()
 
     debug = info = warning = error = critical = msg

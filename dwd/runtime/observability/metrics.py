@@ -23,7 +23,7 @@ from enum import Enum
 from functools import lru_cache
 from itertools import islice, pairwise
 from threading import Lock
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import structlog
 
@@ -132,10 +132,7 @@ class Instrument:
         self._lock = Lock()
 
 
-Cell = TypeVar("Cell", _Sum, Distribution)
-
-
-class Cumulative(Instrument, Generic[Cell]):
+class Cumulative[Cell: (_Sum, Distribution)](Instrument):
     """The base of counters and histograms. It accumulates one value, called a cell, for each label set."""
 
     def __init__(self, declared: Declaration, empty: Callable[[], Cell]) -> None:
@@ -329,10 +326,7 @@ def normalize_labels(key: Key) -> Key:
     return tuple(sorted((name, str(value)) for name, value in key))
 
 
-Declared = TypeVar("Declared", bound=Instrument)
-
-
-def declare(new: Declared) -> Declared:
+def declare[Declared: Instrument](new: Declared) -> Declared:
     """Registers a metric, or returns the identical one declared earlier. Raises InvariantViolation on a conflict."""
     if _NAME.fullmatch(new.name) is None:
         raise InvariantViolation(f"invalid metric name: {new.name!r}")

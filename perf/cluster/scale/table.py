@@ -8,12 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
-from typing import TypeVar
 
 from rich import box
 from rich.table import Table
 
-T = TypeVar("T")
 KEPT = Path(__file__).with_name("kept.json")
 
 
@@ -45,7 +43,7 @@ Cells = Mapping[str, Mapping[str, Mapping[str, float]]]
 """Figures by section, row and size."""
 
 
-def timed(work: Callable[[], T]) -> tuple[T, float]:
+def timed[T](work: Callable[[], T]) -> tuple[T, float]:
     """Return what `work` does, and its seconds of processor."""
     began = time.process_time()
     return work(), time.process_time() - began

@@ -167,7 +167,7 @@ def test_any_flipped_row_of_any_table_is_found(todo: list[Any], data: st.DataObj
         flip(path, data)
         try:
             group = Group(Path(root))
-        except (Corrupt, VersionRefused):
+        except Corrupt, VersionRefused:
             return  # where it stands, or in which version, is seen to be wrong at once
         assert scanned(group, rows=data.draw(st.integers(1, 5))) is not None
         assert scanned(group) is not None, "as often as one looks"

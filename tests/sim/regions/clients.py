@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.versions import Lock, LockMode, Versioning
@@ -23,8 +22,6 @@ from tests.sim.regions.site import BLOCK_BYTES, INLINE_BYTES, Site
 from tests.support.fakes.regions import USER
 from tests.support.fakes.virtual_time import SeededRng
 
-T = TypeVar("T")
-
 PLAIN, SWITCHED, LOCKED, FLEETING = "plain", "switched", "locked", "fleeting"
 """Buckets: without versions; with versions enabled and suspended at any time; with object lock; deleted when empty."""
 KEYS = {PLAIN: "abcd", SWITCHED: "ac", LOCKED: "a", FLEETING: "a"}
@@ -36,7 +33,7 @@ COMMON_TAG = "common"
 """All regions set this tag. Every other name is used once."""
 
 
-def pick(rng: SeededRng, choices: Sequence[T]) -> T:
+def pick[T](rng: SeededRng, choices: Sequence[T]) -> T:
     """Returns one of them."""
     return choices[rng.below(len(choices))]
 

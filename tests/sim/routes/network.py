@@ -13,7 +13,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from types import SimpleNamespace
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.ids import GroupId, NodeId
@@ -31,7 +31,6 @@ from tests.sim.network import Endpoint, Network, unanswered
 from tests.support.fakes.meta_group import CLUSTER
 from tests.support.fakes.virtual_time import VirtualClock
 
-A = TypeVar("A")
 Link = tuple[NodeId, NodeId]
 
 PACKET_BYTES_MAX = 1_400
@@ -202,7 +201,9 @@ class RoutedNetwork(Network):
     def connected(self, one: NodeId, other: NodeId) -> bool:
         return one == other or self.routes[one].to(other).carries(large=True)
 
-    async def call(self, source: Endpoint, target: NodeId, work: Callable[[Endpoint], Awaitable[A]], **how: Any) -> A:
+    async def call[A](
+        self, source: Endpoint, target: NodeId, work: Callable[[Endpoint], Awaitable[A]], **how: Any
+    ) -> A:
         if source.node == target:
             return await super().call(source, target, work, **how)
         connection, mutation = self.routes[source.node].to(target), how.get("mutation", True)

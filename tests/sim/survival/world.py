@@ -208,7 +208,7 @@ class World:
                 try:
                     owner, deadline = Owner(bucket="b", key="k"), clock.monotonic() + 600
                     rows.append(await store.write(data, policy=policy, owner=owner, deadline=deadline))
-                except (Busy, NoSpace):
+                except Busy, NoSpace:
                     rows.append(None)
         await store.close()
         return rows

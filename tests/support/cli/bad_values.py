@@ -75,7 +75,7 @@ class Crashes:
         self.tried += 1
         try:
             yield
-        except (UsageError, DwError, Waited, Outside, SystemExit):
+        except UsageError, DwError, Waited, Outside, SystemExit:
             pass
         except Exception as error:  # noqa: BLE001 - all are reported together
             place = [one for one in traceback.extract_tb(error.__traceback__) if "/lib/" not in one.filename][-1]

@@ -8,7 +8,7 @@ import hashlib
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import boto3
 from botocore.config import Config
@@ -16,7 +16,6 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from tests.support.daemons.harness import Cluster, clock, until
 
-T = TypeVar("T")
 RETRY_SECONDS = 60.0
 PAUSE_SECONDS = 0.03
 """Between a client's requests: what a test writes it must read back too."""
@@ -70,7 +69,7 @@ class Anywhere:
         self._urls: list[str] = self._s3["endpoints"]
         self._at = first % len(self._urls)
 
-    def call(self, work: Callable[[Any], T]) -> T:
+    def call[T](self, work: Callable[[Any], T]) -> T:
         """`work` with some client until it succeeds: for requests that may be repeated."""
         deadline = clock.monotonic() + RETRY_SECONDS
         while True:

@@ -140,7 +140,7 @@ class DiskStore:
         def fails(name: Name) -> bool:
             try:
                 body = self.s3.get_object(**_describe(name))["Body"].read()
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 return True
             assert body == self.written[name], name
             return False

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from botocore.exceptions import ClientError
 
@@ -30,7 +30,6 @@ from dwd.base.errors import DwError
 from dwd.runtime.clock import SystemClock
 from tests.support.daemons import forked
 
-T = TypeVar("T")
 clock = SystemClock()
 LOG_TAIL_LINES = 30
 COMMAND_SECONDS = 180.0
@@ -108,7 +107,7 @@ def dwd_later(seconds: int, *arguments: str) -> Ran:
     return Ran(code=done.returncode, out=done.stdout, err=done.stderr)
 
 
-def until(what: str, probe: Callable[[], T], *, seconds: float = 60.0) -> T:
+def until[T](what: str, probe: Callable[[], T], *, seconds: float = 60.0) -> T:
     """Ask `probe` until its answer is true; that answer. Fails with the last answer or error when time is up."""
     began = clock.monotonic()
     while True:

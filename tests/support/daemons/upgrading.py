@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -21,7 +21,6 @@ from perf.upgrade.traffic import Traffic
 from tests.support import child_processes
 from tests.support.daemons.harness import Cluster, running, until
 
-T = TypeVar("T")
 PATIENCE_SECONDS = 600.0
 RATE = float(os.environ.get("UPGRADE_RATE", "15"))
 """Requests a second."""
@@ -77,7 +76,7 @@ def export_release(release: str, target: Path) -> Path:
     return target
 
 
-def eventually(what: str, probe: Callable[[], T]) -> T:
+def eventually[T](what: str, probe: Callable[[], T]) -> T:
     """Waits like `until`, also through times in which no node answers."""
 
     def look() -> T:
@@ -89,7 +88,7 @@ def eventually(what: str, probe: Callable[[], T]) -> T:
     return until(what, look, seconds=PATIENCE_SECONDS)
 
 
-def await_upgrade(lab: Lab, what: str, holds: Callable[[dict[str, Any]], T]) -> T:
+def await_upgrade[T](lab: Lab, what: str, holds: Callable[[dict[str, Any]], T]) -> T:
     """Waits until `holds` makes something true of what `dwctl upgrade status --json` would print."""
     return eventually(what, lambda: holds(lab.upgrade()))
 

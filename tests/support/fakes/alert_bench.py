@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -26,7 +26,6 @@ from dwd.runtime.turns import run_in_steps
 from tests.support.fakes.manual_clock import ManualClock
 from tools.metrics import declared
 
-T = TypeVar("T")
 RULE = {rule.name: rule for rule in all_rules()}
 STEP_SECONDS = 20
 _declared = cache(declared)
@@ -107,7 +106,7 @@ class Bench:
         return [alert for alert in self._stored.alerts.values() if alert.rule in rules]
 
 
-def _here(work: Callable[[], T], /) -> asyncio.Future[T]:
+def _here[T](work: Callable[[], T], /) -> asyncio.Future[T]:
     """Stands for the history's thread."""
     done: asyncio.Future[T] = asyncio.get_running_loop().create_future()
     done.set_result(work())

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
@@ -44,7 +44,6 @@ from dwd.runtime.workers import WorkerRunner
 from tests.support.fakes.job_cluster import MemoryMachine
 from tests.support.fakes.virtual_time import LIFE, Life, SeededRng, VirtualClock, VirtualLoop
 
-A = TypeVar("A")
 STEP_SECONDS = 0.01
 SHIPPED = {rule.name: rule for rule in all_rules()}
 _BASE = replace(SHIPPED["NodeDown"], for_seconds=10, clear_seconds=10, inhibits=(), group_by=(), command="look {node}")
@@ -130,7 +129,7 @@ class AlertCluster:
             cluster="lab", cluster_id="ab" * 16, rules=TEST_RULES, channels=channels, maintenance=self.maintenance
         )
 
-    def answer(self, query: Query[A]) -> A:
+    def answer[A](self, query: Query[A]) -> A:
         found: Any = read.run_query(self.machine.tx, query)
         answer: A = found
         return answer
@@ -149,7 +148,7 @@ class AlertCluster:
     async def stored(self) -> EngineState:
         return await self.service.store.read()
 
-    async def change(self, edit: Callable[[Draft], A]) -> A:
+    async def change[A](self, edit: Callable[[Draft], A]) -> A:
         return await self.service.store.change(edit)
 
 
@@ -242,13 +241,13 @@ class AlertNode:
         await self._moment("after write")
         return receipt
 
-    async def read(self, query: Query[A], *, deadline: float) -> A:
+    async def read[A](self, query: Query[A], *, deadline: float) -> A:
         await self._reach_leader()
         answer = self.cluster.answer(query)
         await self._moment("after read")
         return answer
 
-    async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def read_nearby[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A:
         if self.copy is None:
             return self.cluster.answer(query)
         assert isinstance(query, ListRecords)

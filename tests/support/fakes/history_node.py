@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from itertools import count
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.work import Work, run_to_completion
 from dwd.features.metrics.archive import BYTES_MAX, Archive
@@ -17,7 +17,6 @@ from dwd.runtime.observability.query import NOW, Query, Series, Span
 from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.manual_clock import ManualClock
 
-T = TypeVar("T")
 MIDNIGHT_MS = 1_700_006_400_000
 """A stretch of every resolution begins here."""
 _numbers = count()
@@ -82,7 +81,7 @@ class HistoryNode:
             instruments=lambda: (self.requests, self.duration, self.level),
         )
 
-    def _thread(self, work: Callable[[], T]) -> asyncio.Future[T]:
+    def _thread[T](self, work: Callable[[], T]) -> asyncio.Future[T]:
         self.thread_calls += 1
         self.held.append((work, future := asyncio.get_running_loop().create_future()))
         while self.held and not self.hung:
@@ -94,5 +93,5 @@ class HistoryNode:
         return future
 
 
-async def _at_once(work: Work[T]) -> T:
+async def _at_once[T](work: Work[T]) -> T:
     return run_to_completion(work)

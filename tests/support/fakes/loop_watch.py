@@ -16,11 +16,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from types import FrameType
-from typing import TypeVar
 
 import pytest
-
-A = TypeVar("A")
 
 TURN_CALLS_MAX = 60_000
 """Calls of Python and C functions in one callback. Parsing the largest document at once takes ten times as many."""
@@ -39,12 +36,12 @@ class Watch:
     what: str = ""
 
 
-async def in_short_turns(work: Callable[[], Awaitable[A]]) -> A:
+async def in_short_turns[A](work: Callable[[], Awaitable[A]]) -> A:
     """The result of `work`, which may be done more than once, and during which no turn of the loop was long."""
     return await (_timed if os.environ.get("TIMED_TURNS") else _counted)(work)
 
 
-async def _counted(work: Callable[[], Awaitable[A]]) -> A:
+async def _counted[A](work: Callable[[], Awaitable[A]]) -> A:
     calls = most = 0
     run = asyncio.Handle._run.__code__
 
@@ -65,7 +62,7 @@ async def _counted(work: Callable[[], Awaitable[A]]) -> A:
     return result
 
 
-async def _timed(work: Callable[[], Awaitable[A]]) -> A:
+async def _timed[A](work: Callable[[], Awaitable[A]]) -> A:
     long_turns = []
     for _ in range(TRIES):
         with _watched() as watch:

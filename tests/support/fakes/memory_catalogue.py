@@ -78,7 +78,7 @@ class MemoryCatalogue:
         for made, update in enumerate(updates):
             try:
                 await self.update_block(group, update.old, update.new, made=update.made, deadline=deadline)
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 return made
         return len(updates)
 

@@ -71,11 +71,11 @@ class MemoryReader:
     def within(self, wanted: ByteRange) -> MemoryReader:
         return MemoryReader(self._stored, wanted)
 
-    async def spans(self) -> AsyncGenerator[list[Buffer], None]:
+    async def spans(self) -> AsyncGenerator[list[Buffer]]:
         async for chunk in self.chunks():
             yield [chunk]
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         view = memoryview(self._stored.data)
         for at in range(self._range.start, self._range.end, READ_BYTES):
             yield view[at : min(at + READ_BYTES, self._range.end)]

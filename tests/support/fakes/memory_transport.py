@@ -49,7 +49,7 @@ class MemoryTransport:
             handler = self._network.handlers[node]
             asyncio.get_running_loop().call_soon(handler.received, self._node, group, parcels)
 
-    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         network = self._network
         network.requests.append(request)
         if not network.reachable(self._node, node) or not network.reachable(node, self._node):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import apsw
 
@@ -27,7 +27,6 @@ from dwd.meta.store.reader import GroupReader
 from dwd.raft.core.types import Entry, EntryKind
 from dwd.runtime.os_files import OsFiles
 
-A = TypeVar("A")
 CLUSTER = ClusterId("ab" * 16)
 SHARD = GroupId(1)
 EPOCH_MS = 1_700_000_000_000
@@ -111,7 +110,7 @@ class Group:
             raise outcome
         return outcome
 
-    def ask(self, query: Query[A]) -> A:
+    def ask[A](self, query: Query[A]) -> A:
         return self.reader.answer(query, index_min=self.machine.position().index)
 
     def steps(self, work: Callable[[], object]) -> int:

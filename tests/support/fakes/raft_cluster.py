@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine, Iterable
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import GroupId, NodeId, ReplicaId
@@ -26,7 +26,6 @@ from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 GROUP = GroupId(1)
 
-T = TypeVar("T")
 FAST = HostOptions(tick_ms=20)
 PATIENT = HostOptions(tick_ms=20, election_ticks=100_000)
 """Silence is never long enough to count: nobody stands unless told to (`stand`) or because streams break."""
@@ -153,7 +152,7 @@ class TestCluster:
         for node in self.nodes:
             await node.stop()
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """A caller of its own; whoever awaits the task hears of its failure."""
         return self._tasks.spawn(work, name="caller")
 

@@ -107,7 +107,7 @@ class ScriptedEngine:
         finally:
             self.running -= 1
 
-    async def _parts(self, script: Script, sources: Sources) -> AsyncGenerator[Part, None]:
+    async def _parts(self, script: Script, sources: Sources) -> AsyncGenerator[Part]:
         if not script.parses:
             raise Failure.SYNTAX.error("syntax error", position=3)
         yield Head(columns=(Column(name="n", type="BIGINT"),))

@@ -52,7 +52,7 @@ class FarBucket(OwnBucket):
     lavish = False
     deaf = False
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         self._meet()
         listing = super().pages(prefix=prefix, after="" if self.deaf else after)
         async with aclosing(listing):

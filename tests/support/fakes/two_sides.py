@@ -36,7 +36,7 @@ class Odd(OwnBucket):
         self.reads: list[str] = []
         self.told: Callable[[str], None] = lambda _key: None
 
-    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+    async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         async for page in super().pages(prefix=prefix, after=after):
             yield tuple(self._shown(one) for one in page)
 
@@ -74,7 +74,7 @@ class Unspoken:
         self.info, self.length = shown(reader.info), reader.length
         self._reader = reader
 
-    def chunks(self) -> AsyncGenerator[Buffer, None]:
+    def chunks(self) -> AsyncGenerator[Buffer]:
         return self._reader.chunks()
 
     def checksum(self) -> Checksum | None:

@@ -19,9 +19,7 @@ from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from contextvars import Context, ContextVar
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 EPOCH_MS = 1_700_000_000_000
 STANDSTILL_CALLBACKS_MAX = 2_000_000
@@ -98,7 +96,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         heapq.heappush(self._timers, (when, self._scheduled_count, handle))
         return handle
 
-    def run_in_executor(  # type: ignore[override]
+    def run_in_executor[T](  # type: ignore[override]
         self, executor: Any, func: Callable[..., T], *args: Any
     ) -> asyncio.Future[T]:
         """On the loop, later. `executor` is not used."""
@@ -190,13 +188,13 @@ class SeededRng:
         return self._random.randbytes(count)
 
 
-def run_virtually(main: Coroutine[Any, Any, T]) -> T:
+def run_virtually[T](main: Coroutine[Any, Any, T]) -> T:
     """`asyncio.run` on a VirtualLoop."""
     with asyncio.Runner(loop_factory=VirtualLoop) as runner:
         return runner.run(main)
 
 
-def run_mortally(main: Coroutine[Any, Any, T]) -> T:
+def run_mortally[T](main: Coroutine[Any, Any, T]) -> T:
     """As `run_virtually`, where lives end: what the dead left undone is dropped, not waited for."""
     loop = VirtualLoop()
     hook, sys.unraisablehook = sys.unraisablehook, lambda _: None

@@ -21,7 +21,7 @@ KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))
 FILES = {TRAIL: b"records\n", "incidents/i1.json": b"{}"}
 
 
-def pieces(members: Iterable[Member], key: Ed25519PrivateKey = KEY) -> AsyncGenerator[bytes, None]:
+def pieces(members: Iterable[Member], key: Ed25519PrivateKey = KEY) -> AsyncGenerator[bytes]:
     async def sign(message: bytes) -> bytes:
         return key.sign(message)
 

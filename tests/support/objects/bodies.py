@@ -25,7 +25,7 @@ class BytesBody:
         self._data = data
         self.length = len(data)
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         yield self._data
 
     def checksum(self) -> None:
@@ -50,7 +50,7 @@ class Pieces:
     def data(self) -> bytes:
         return b"".join(bytes([number]) * BLOCK_BYTES for number in range(self.count))
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         for number in range(self.count):
             self.taken += 1
             yield bytes([number]) * BLOCK_BYTES

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TypeVar
 
-T = TypeVar("T")
 _MASK = (1 << 64) - 1
 
 
@@ -34,5 +32,5 @@ class SeededRng:
     def chance(self, probability: float) -> bool:
         return self.uniform(0, 1) < probability
 
-    def choose(self, items: Sequence[T]) -> T:
+    def choose[T](self, items: Sequence[T]) -> T:
         return items[self.below(len(items))]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
@@ -25,7 +24,6 @@ from dwd.raft.core.types import (
 from tests.support.raft.seeded import SeededRng
 
 OPTIONS = NodeOptions(election_ticks_min=10, election_ticks_max=20, heartbeat_ticks=2)
-M = TypeVar("M", bound=Message)
 
 
 def members(
@@ -92,7 +90,7 @@ class Single:
             if taken.committed:
                 self.node.applied(taken.committed[-1].index)
 
-    def take(self, kind: type[M]) -> list[M]:
+    def take[M: Message](self, kind: type[M]) -> list[M]:
         """Messages of a kind sent since the last look; the others are forgotten."""
         self.settle()
         found = [message for message in self.sent if isinstance(message, kind)]

@@ -64,7 +64,7 @@ def test_package_is_found_where_an_import_would_find_it(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("name", "value", "named"),
     [
-        ("version_info", (3, 10, 9), "Python 3.10 is too old"),
+        ("version_info", (3, 14, 8), "Python 3.14 is too old"),
         ("abiflags", "t", "free-threaded"),
         ("implementation", SimpleNamespace(name="pypy"), "this is pypy"),
     ],
@@ -96,14 +96,6 @@ def test_command_touches_nothing_when_a_dependency_is_too_old(tmp_path: Path, co
 def print_version(module: str, site: Path) -> subprocess.CompletedProcess[str]:
     words, variables = [sys.executable, "-m", module, "--version"], {"PYTHONPATH": f"{site}{os.pathsep}{ROOT}"}
     return subprocess.run(words, env=variables, capture_output=True, text=True, check=False, timeout=60)
-
-
-def test_newer_grpcio_makes_dwd_warn_and_leaves_dwctl_silent(tmp_path: Path) -> None:
-    install(tmp_path, "dwd", "1.5.0", "grpcio<1.86,>=1.85.1")
-    install(tmp_path, "grpcio", "1.86.1")
-    daemon, client = print_version("dwd.node.cli", tmp_path), print_version("dwctl.main", tmp_path)
-    assert daemon.stderr == "warning: grpcio 1.86.1 uses more processor time than grpcio<1.86,>=1.85.1\n"
-    assert (daemon.returncode, client.returncode, client.stderr) == (0, 0, "")
 
 
 def test_older_grpcio_is_refused(tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ def node(tmp_path: Path) -> CopiedNode:
     node = CopiedNode(tmp_path)
     node.lose_metadata_disk()
     with tarfile.open(GOLDEN) as archive:
-        archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian's 3.11.2 has no filters
+        archive.extraction_filter = tarfile.tar_filter
         archive.extractall(tmp_path)
     return node
 

@@ -145,7 +145,7 @@ async def test_nothing_is_lost_resurrected_or_leaked_when_a_node_dies_at_any_ste
         story, dying = Story(node, list(await versions(node))), Gateway(node, harm, at)
         try:
             await change(story, dying)
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             assert dying.dead
             if await collected(node) == BEFORE:
                 await change(story, Gateway(node, harm, at=-1))

@@ -59,7 +59,7 @@ class Site:
         headers = ObjectHeaders(storage_class=storage_class)
         await self.service.put(*KEY, BytesBody(DATA), headers=headers, deadline=soon())
 
-    async def begin(self) -> tuple[Buffer, AsyncGenerator[Buffer, None]]:
+    async def begin(self) -> tuple[Buffer, AsyncGenerator[Buffer]]:
         chunks = (await self.service.open(*KEY, deadline=soon())).chunks()
         return await anext(chunks), chunks
 
@@ -70,7 +70,7 @@ class Site:
         return (await self.meta.counts(self.meta.shards()[0], deadline=soon())).gc_waiting
 
 
-async def complete(first: Buffer, chunks: AsyncGenerator[Buffer, None]) -> bytes:
+async def complete(first: Buffer, chunks: AsyncGenerator[Buffer]) -> bytes:
     return b"".join([first, *[piece async for piece in chunks]])
 
 

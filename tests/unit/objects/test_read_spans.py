@@ -23,7 +23,7 @@ class Source:
     def __init__(self) -> None:
         self.data, self.is_open = os.urandom(2 * MIB), False
 
-    async def chunks(self, wanted: ByteRange, _: object) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, wanted: ByteRange, _: object) -> AsyncGenerator[bytes]:
         self.is_open = True
         try:
             for start in range(wanted.start, wanted.end, MIB):
@@ -53,7 +53,7 @@ class DistantSource:
     def find_block_end(self, position: int) -> int:
         return position + 1
 
-    async def chunks(self, wanted: ByteRange, _: object) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, wanted: ByteRange, _: object) -> AsyncGenerator[bytes]:
         if wanted.start == self.damaged:
             raise Corrupt("geo.malformed", "wrong block")
         self.running += 1
@@ -64,7 +64,7 @@ class DistantSource:
             self.running -= 1
         yield bytes([wanted.start])
 
-    def read(self: Any, held: DownloadBudget) -> AsyncGenerator[list[Any], None]:
+    def read(self: Any, held: DownloadBudget) -> AsyncGenerator[list[Any]]:
         return read_remote_spans(self, ByteRange(start=0, end=64), self, held)
 
 

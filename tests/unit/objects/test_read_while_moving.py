@@ -39,7 +39,7 @@ class Noise:
     def __init__(self) -> None:
         self.data = os.urandom(BLOCKS * BLOCK_BYTES)
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         for start in range(0, len(self.data), BLOCK_BYTES):
             yield self.data[start : start + BLOCK_BYTES]
 

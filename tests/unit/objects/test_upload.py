@@ -191,7 +191,7 @@ async def test_few_blocks_are_on_their_way_at_once_when_devices_are_slow(node: O
 
 async def test_no_block_is_read_ahead_when_other_writes_keep_the_devices_busy(node: ObjectNode) -> None:
     class Watching(Pieces):
-        async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        async def chunks(self) -> AsyncGenerator[Buffer]:
             yield bytes(BLOCK_BYTES)
             assert len(node.shelf.held) == 1
 
@@ -280,7 +280,7 @@ async def test_written_block_is_let_go_when_the_next_one_is_waited_for(node: Obj
         """Can be referred to weakly."""
 
     class Waiting(Pieces):
-        async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        async def chunks(self) -> AsyncGenerator[Buffer]:
             blocks = [Watched(BLOCK_BYTES)]
             alive = weakref.ref(blocks[0])
             yield blocks.pop()

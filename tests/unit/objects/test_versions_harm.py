@@ -49,7 +49,7 @@ class Client:
                 gateway = Gateway(self.node, harm, at)
                 try:
                     await change(gateway.service)
-                except (Unavailable, OutcomeUnknown):
+                except Unavailable, OutcomeUnknown:
                     assert gateway.struck
                 self.harms += gateway.struck
                 if not gateway.struck:

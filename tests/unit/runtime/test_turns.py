@@ -59,7 +59,7 @@ async def test_others_are_served_between_two_pieces() -> None:
 async def test_work_is_closed_and_its_turn_free_when_it_fails_or_is_cancelled() -> None:
     done = list[str]()
 
-    def failing() -> Generator[None, None, None]:
+    def failing() -> Generator[None]:
         yield
         raise ValueError("bad")
 

@@ -99,7 +99,7 @@ def prove(
 
 def stream_audit_export(
     client: Client, wanted: dict[str, Any], form: Format, sink: Output, gaps: list[DwError], *, this_region: bool
-) -> Generator[audit_pb2.AuditPiece, None, None]:
+) -> Generator[audit_pb2.AuditPiece]:
     """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed.
 
     If the export lacks something, it appends an error to `gaps`. The caller raises that after using the chunks.

@@ -76,7 +76,7 @@ def read_pinned_key(text: str) -> bytes:
         raise InvalidArgument("audit.key", "a public key is required to verify a file", hint=_KEY_HINT)
     try:
         return parse_key(text if KEY.fullmatch(text) else read_text(Path(text)))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise InvalidArgument(
             "audit.key", "--key is neither a public key nor a readable key file", hint=_KEY_HINT
         ) from None
@@ -141,7 +141,7 @@ def _parse_anchors(names: Iterable[str]) -> Anchored:
         raise InvalidArgument("audit.anchor", str(error), hint="pass the name of the anchor's object") from None
 
 
-def _read(file: Path, sink: Output) -> Generator[bytes, None, None]:
+def _read(file: Path, sink: Output) -> Generator[bytes]:
     from dwd.base.formats.audit.verifier import read_chunks
 
     with convert_file_errors(file), sink.progress() as progress:

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from dwctl.credentials import now_unix_ms
 from dwctl.output import Output, print_stderr
@@ -41,7 +41,6 @@ from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.private_files import write_private
 
-A = TypeVar("A")
 Opener = Callable[..., Awaitable[Repository]]
 
 
@@ -61,7 +60,7 @@ def write_identity(file: Path) -> str:
     return identity.recipient
 
 
-def run(work: Coroutine[None, None, A]) -> A:
+def run[A](work: Coroutine[None, None, A]) -> A:
     """Runs the coroutine on a new event loop."""
     return asyncio.run(work)
 

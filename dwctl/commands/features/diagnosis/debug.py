@@ -137,7 +137,7 @@ def _select_nodes(client: Client, wanted: Sequence[str] | None) -> list[NodeEntr
     try:
         reported = cluster_status(client).nodes
         known = [NodeEntry(id=n.id, name=n.name, grpc=n.grpc, s3=n.s3, admin=n.admin, data_dir="") for n in reported]
-    except (Unavailable, DeadlineExceeded):
+    except Unavailable, DeadlineExceeded:
         known = [node for node in (client.cluster.nodes if client.cluster else ()) if node.id]
         if not known:
             raise

@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import field
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr
 
@@ -22,7 +22,6 @@ from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
 from dwd.runtime import lazy
 
-E = TypeVar("E")
 Names = Annotated[tuple[str, ...], AfterValidator(lambda names: tuple(sorted(set(names))))]
 """A list of names, which is sorted and deduplicated on validation."""
 Secret = SecretStr | None
@@ -70,7 +69,7 @@ class Reference:
     """
 
 
-class Handler(ABC, Generic[E]):
+class Handler[E](ABC):
     """Reads and plans changes to the entries of one kind of configuration.
 
     Each request builds its own handlers, after refreshing the local replica of the control Raft group. `read` is called

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -14,7 +14,6 @@ from dwd.net.rpc.calls import call
 from dwd.runtime.concurrency import fan_out
 
 Context = grpc.aio.ServicerContext[Any, Any]
-R = TypeVar("R")
 
 
 class Servicer:
@@ -24,7 +23,7 @@ class Servicer:
         self._context = context
 
 
-async def call_nodes(
+async def call_nodes[R](
     context: AdminContext,
     method: Callable[[grpc.aio.Channel], Any],
     request: object,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import aclosing
-from typing import TypeVar
 
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.base import Context, Servicer
@@ -24,8 +23,6 @@ from dwd.objects.values import CompletedPart, ObjectHeaders
 from dwd.pb.admin.v1 import bulk_pb2 as pb
 from dwd.pb.admin.v1 import bulk_pb2_grpc
 from dwd.runtime.concurrency import map_concurrent
-
-V = TypeVar("V")
 
 AT_ONCE = 64
 """How many objects of one call are processed concurrently. Concurrent writes can share commits and data blocks."""
@@ -127,7 +124,7 @@ def _check_batch_size(sizes: Sequence[int]) -> None:
         )
 
 
-async def _run_batch(objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
+async def _run_batch[V](objects: Sequence[V], act: Callable[[V], Awaitable[pb.BulkResult]]) -> pb.BulkReply:
     """Runs `act` on each object of a batch.
 
     An error that affects the whole bucket is raised. Any other error is returned as the result for its object.

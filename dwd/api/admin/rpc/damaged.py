@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.what_if import suppose_loss
@@ -23,8 +22,6 @@ from dwd.pb.admin.v1 import topology_pb2
 PAGE_SECONDS = 3.0
 PAGE_VERSIONS = 500
 """A page ends with the step that brings it to this many damaged versions."""
-
-Position = TypeVar("Position", ScanPosition, TrashPosition)
 
 
 async def list_damaged(context: AdminContext, request: pb.ListDamagedRequest, role: Role) -> pb.ListDamagedReply:
@@ -114,7 +111,7 @@ def _format_token(position: ScanPosition | TrashPosition) -> str:
     return base64.urlsafe_b64encode(to_json(position)).decode()
 
 
-def _parse_token(text: str, shape: type[Position]) -> Position:
+def _parse_token[Position: (ScanPosition, TrashPosition)](text: str, shape: type[Position]) -> Position:
     invalid = InvalidArgument("heal.after", "`after` is not a value from an earlier response")
     try:
         position = from_json(shape, base64.urlsafe_b64decode(text))

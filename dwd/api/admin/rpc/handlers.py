@@ -41,7 +41,7 @@ class AdminHandlers(grpc.GenericRpcHandler):
         async def serve_unary(request: Any, context: Any) -> Any:
             return await (await resolve_method(self._servicers, method))(request, context)
 
-        async def serve_stream(request: Any, context: Any) -> AsyncGenerator[Any, None]:
+        async def serve_stream(request: Any, context: Any) -> AsyncGenerator[Any]:
             async with aclosing((await resolve_method(self._servicers, method))(request, context)) as source:
                 async for message in source:
                     yield message

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Sequence
 from string import hexdigits
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import make_filter_error, parse_bucket_filter
@@ -39,7 +39,6 @@ from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
-Reply = TypeVar("Reply")
 PARKED_SHOWN_MAX = 20
 """The most deferred repairs that a status reply lists. It limits each node's reply, and also the combined reply."""
 AUTO = "auto"
@@ -338,7 +337,7 @@ async def list_local_repairs(context: AdminContext, wanted: RepairFilter) -> pb.
     return pb.ListRepairsReply(repairs=[_describe_repair(context, entry) for entry in matches])
 
 
-async def call_on_all_nodes(
+async def call_on_all_nodes[Reply](
     context: AdminContext, method: str, request: object, own: Reply
 ) -> list[tuple[NodeRow, Reply | None]]:
     """Calls a Healing method on all nodes. Returns each node's reply, or None if it did not respond in time."""

@@ -6,7 +6,7 @@ import asyncio
 import json
 import secrets
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.api.admin import iam, iam_details, users
 from dwd.api.admin.iam_details import Details
@@ -33,7 +33,6 @@ from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
 from dwd.runtime.turns import run_in_steps
 
-M = TypeVar("M")
 PROVIDER_CHARACTERS_MAX = 128 * KIB
 
 
@@ -301,7 +300,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         await iam.delete_entity(self._context, await iam.read_entity(self._context, kind, name))
         return pb.DeleteIamReply()
 
-    async def _describe_all(self, kind: Entity, message: Callable[[str], M]) -> list[M]:
+    async def _describe_all[M](self, kind: Entity, message: Callable[[str], M]) -> list[M]:
         await self._refresh_view()
         messages = []
         for name in self._context.meta.view.iam_names(kind):

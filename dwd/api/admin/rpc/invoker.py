@@ -84,7 +84,7 @@ class AdminInvoker:
         with bind_caller(call.peer), self.middleware.record_denials(call.request):
             return await behaviour(message)
 
-    async def stream(self, call: AdminCall) -> AsyncGenerator[Any, None]:
+    async def stream(self, call: AdminCall) -> AsyncGenerator[Any]:
         """Calls a server-streaming method, and yields its replies."""
         behaviour = await self._authorize_and_bind(call)
         async with aclosing(

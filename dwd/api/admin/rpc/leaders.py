@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
 from dwd.api.admin.rpc.raft_status import fetch_raft_status
@@ -14,7 +13,6 @@ from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import consensus_pb2_grpc
 
-Answer = TypeVar("Answer")
 Stub = consensus_pb2_grpc.ConsensusStub
 
 
@@ -27,7 +25,7 @@ def stub_of(context: AdminContext, node: NodeId) -> consensus_pb2_grpc.Consensus
     return Stub(context.channels.to(node))
 
 
-async def run_on_leader(
+async def run_on_leader[Answer](
     context: AdminContext,
     group: GroupId,
     *,

@@ -31,7 +31,7 @@ class StreamedBody:
     def length(self) -> int | None:
         return self._size
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the chunks. Raises InvalidArgument if their total differs from the declared size."""
         received = 0
         async for chunk in self._chunks:
@@ -90,7 +90,7 @@ async def stream_object(reader: ObjectReader) -> AsyncIterator[pb.GetObjectReply
             yield pb.GetObjectReply(chunk=chunk)
 
 
-async def split_into_chunks(pieces: AsyncGenerator[Buffer, None]) -> AsyncGenerator[bytes, None]:
+async def split_into_chunks(pieces: AsyncGenerator[Buffer]) -> AsyncGenerator[bytes]:
     """Yields the same bytes in chunks of at most CHUNK_BYTES, and closes `pieces`."""
     async with aclosing(pieces):
         async for piece in pieces:

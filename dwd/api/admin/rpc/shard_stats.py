@@ -60,7 +60,7 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
                 age = context.host.seconds_without_leader(group)
                 if age is not None:
                     figures.age_seconds = age
-    except (TimeoutError, DwError):
+    except TimeoutError, DwError:
         return None
     figures.objects, figures.bytes, figures.blocks = counts.objects - counts.old_versions, counts.bytes, counts.blocks
     figures.blocks_short, figures.gc_pending = counts.not_fully_redundant, counts.gc_waiting

@@ -129,7 +129,7 @@ async def _add_shard_and_goal_reasons(
 async def _try_explain_job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     try:
         row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
-    except (InvalidArgument, NotFound):
+    except InvalidArgument, NotFound:
         return None
     return job.explain(context, snapshot, name, row)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Generic, TypeVar
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -13,7 +12,6 @@ from dwd.base.work import Work
 SPARE_ROWS = 10
 """The number of blank rows that a form offers for adding items to a list."""
 
-Entry = TypeVar("Entry")
 Row = tuple[str, ...]
 Rows = Mapping[str, Sequence[Row]]
 """The values of a form's fields, as a list of rows for each fieldset name."""
@@ -43,7 +41,7 @@ class Fieldset:
 
 
 @frozen
-class DocumentForm(Generic[Entry]):
+class DocumentForm[Entry]:
     """A form that edits one entry, such as a CORS rule, of a bucket's configuration document.
 
     `read` and `write` convert between S3's XML and entries. `fill` and `build` convert between an entry and the form's

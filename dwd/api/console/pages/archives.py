@@ -35,7 +35,7 @@ _PIECES_A_CHUNK = 2_048
 OMISSIONS = "NOT-INCLUDED.txt"
 _UNSAFE = re.compile(r"[\x00-\x1f\\]|^[. ]*\Z")
 _ZIP_SECONDS_MIN, _ZIP_SECONDS_MAX = 315_532_800, 2**32 - 1
-_Chunks = AsyncGenerator[Buffer | list[Buffer], None]
+_Chunks = AsyncGenerator[Buffer | list[Buffer]]
 ReadObject = Callable[[str], Awaitable[Reply]]
 _in_progress: dict[int, list[Any]] = {}
 
@@ -171,7 +171,7 @@ def _describe_file(name: str, size: int, modified_unix_ms: int) -> ZipInfo:
     seconds = min(max(modified_unix_ms // 1_000, _ZIP_SECONDS_MIN), _ZIP_SECONDS_MAX)
     info = ZipInfo(name, time.gmtime(seconds)[:6])
     info.compress_type = ZIP_DEFLATED  # Java's ZipInputStream refuses a stored entry whose size follows its data
-    info._compresslevel = 0  # type: ignore[attr-defined]  # noqa: SLF001 - public only from Python 3.13
+    info.compress_level = 0
     info.file_size = size  # ZipFile chooses ZIP64 by it
     info.external_attr = (stat.S_IFDIR | 0o755 if info.is_dir() else stat.S_IFREG | 0o644) << 16
     info.extra = struct.pack("<2sHBL", b"UT", 5, 1, seconds)  # the extended timestamp, which is free of time zones

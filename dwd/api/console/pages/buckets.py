@@ -41,7 +41,7 @@ async def _load_buckets(view: View) -> Values:
     query = {"after": view.arguments["after"] or _make_cursor_before(view.arguments["from"]), "limit": ROWS + 1}
     try:
         listing, counted = await view.read("Admin/ListBuckets", **query), True
-    except (Unavailable, DeadlineExceeded):  # one shard without a leader must not hide the buckets of all others
+    except Unavailable, DeadlineExceeded:  # one shard without a leader must not hide the buckets of all others
         listing, counted = await view.read("Admin/ListBuckets", **query, without_usage=True), False
     rows = listing.buckets[:ROWS]
     later = with_query(view.path, after=rows[-1].name) if len(listing.buckets) > ROWS else ""

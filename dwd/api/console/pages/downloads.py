@@ -28,11 +28,11 @@ def attachment_headers(key: str) -> dict[str, str]:
     return {"Content-Type": "application/octet-stream", "Content-Disposition": disposition}
 
 
-async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
+async def download(key: str, replies: AsyncGenerator[Any]) -> Reply:
     """Streams Admin/GetObject replies as a download. Raises any error that occurs before the first byte is read."""
     sizes: list[int] = []
 
-    async def read_chunks() -> AsyncGenerator[Buffer, None]:
+    async def read_chunks() -> AsyncGenerator[Buffer]:
         async with aclosing(replies):
             sizes.append((await anext(replies)).head.size)
             async for reply in replies:

@@ -76,7 +76,7 @@ class Api:
         """Clears the cache of replies that viewers share. Call it after changing the cluster's state."""
         self._shared.clear()
 
-    def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:
+    def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any]:
         return self._invoker.stream(self._build_call(peer, role, method, fields))
 
     async def send(self, peer: Peer, role: Role, method: str, requests: AsyncIterator[Fields]) -> Any:

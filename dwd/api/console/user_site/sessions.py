@@ -107,7 +107,7 @@ async def find_credential(credentials: Credentials, keys: Keys) -> Credential | 
             credential = await credentials.find_session(keys.access_key, keys.session_token)
         else:
             credential = await credentials.find(keys.access_key)
-    except (Unauthenticated, PermissionDenied):
+    except Unauthenticated, PermissionDenied:
         return None
     if credential is None or not secrets.compare_digest(hash_secret(credential.secret), hash_secret(keys.secret_key)):
         return None

@@ -48,7 +48,7 @@ from dwd.runtime.files import Buffer
 CREATIONS = Rate(per_second=1 / 60, burst=60)
 """How fast one user may create keys and links."""
 PAGES = (home.PAGE, *browsing.PAGES, trash.PAGE, links.PAGE, keys.PAGE)
-_Chunks = AsyncGenerator[Buffer | list[Buffer], None]
+_Chunks = AsyncGenerator[Buffer | list[Buffer]]
 
 
 async def _go_home(_view: UserView) -> Reply:

@@ -135,7 +135,7 @@ async def _is_known_to_exist(view: UserView) -> bool:
         return False
     try:
         _ = await view.s3.send(view.bucket, Request(method="HEAD", key=view.key))
-    except (NotFound, PermissionDenied):
+    except NotFound, PermissionDenied:
         return False
     return True
 

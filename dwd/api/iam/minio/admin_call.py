@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import TypeVar
 
 from pydantic import BaseModel, ConfigDict, ValidationError
 from pydantic.alias_generators import to_camel
@@ -35,9 +34,6 @@ class Body(BaseModel):
     model_config = ConfigDict(extra="forbid", alias_generator=to_camel)
 
 
-B = TypeVar("B", bound=Body)
-
-
 class AdminCall(Call):
     """One authorized admin call. Unlike in the IAM API, the case of names matters."""
 
@@ -55,7 +51,7 @@ class AdminCall(Call):
     def list_values(self, parameter: str) -> list[str]:
         return list(dict.fromkeys(value for name, value in self._pairs if name == parameter and value))
 
-    def parse_body(self, model: type[B]) -> B:
+    def parse_body[B: Body](self, model: type[B]) -> B:
         """Returns the body, and adds it to the audit record. Raises InvalidArgument, which quotes no value."""
         try:
             fields = {name: value for name, value in json.loads(self.body).items() if value not in (None, "")}
@@ -64,7 +60,7 @@ class AdminCall(Call):
             problem = list_errors(error)[0]
             place = ".".join(map(str, problem["loc"]))[:NAME_CHARACTERS_MAX] or "the body"
             raise validation_error(f"{place}: {problem['msg']}", "correct it, or leave it out") from None
-        except (ValueError, AttributeError, RecursionError):
+        except ValueError, AttributeError, RecursionError:
             raise validation_error("the body is not a JSON object") from None
         self.audit(fields)
         return body

@@ -73,7 +73,7 @@ class MinioMetrics:
         """Returns the access key that a token from `mc admin prometheus generate` claims, or an empty string."""
         try:
             claims = jwt.decode(token, options={"verify_signature": False})  # nosemgrep - `authorize` verifies it
-        except (jwt.PyJWTError, RecursionError):
+        except jwt.PyJWTError, RecursionError:
             return ""
         return str(claims.get("accessKey") or claims.get("sub") or "")
 

@@ -6,7 +6,7 @@ import asyncio
 import base64
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from contextlib import aclosing
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from pydantic import Field
 
@@ -32,7 +32,6 @@ BODY_BYTES_MAX = 2 * MIB
 It is twice the size of a thousand keys of maximum length, because some clients escape non-ASCII characters.
 """
 
-Result = TypeVar("Result")
 GETS_AT_ONCE = 8
 BLOB_BYTES_MAX = 256 * KIB
 """The largest blob that a batch returns. A larger blob must be streamed in a request of its own."""
@@ -79,9 +78,9 @@ class Deleted(Document):
     failed: list[Failure]
 
 
-async def map_in_windows(
+async def map_in_windows[Result](
     keys: Sequence[str], size: int, work: Callable[[str], Coroutine[Any, Any, Result]]
-) -> AsyncGenerator[list[Result], None]:
+) -> AsyncGenerator[list[Result]]:
     """Runs `work` concurrently on `size` keys at a time, and yields the results of each such group in key order."""
     for start in range(0, len(keys), size):
         async with asyncio.TaskGroup() as group:
@@ -171,7 +170,7 @@ async def handle_delete(exchange: Exchange) -> Reply:
     return json_reply(document.model_dump())
 
 
-async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer, None]:
+async def _stream_lines(exchange: Exchange, bucket: str, keys: list[str]) -> AsyncGenerator[Buffer]:
     """Reads the blobs in groups of GETS_AT_ONCE, and yields one chunk of JSON lines per group.
 
     The first chunk is empty, and lets the caller wait for the first group before it sends the response headers. Each

@@ -17,15 +17,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from functools import cached_property
-from typing import Generic, TypeVar
 
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
 from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.encoding import decode
 
 _VARIABLE = re.compile(r"\{([a-z_]+)(=\*\*)?\}")
-
-T = TypeVar("T")
 
 
 class Template:
@@ -59,13 +56,13 @@ class Template:
 
 
 @frozen
-class Route(Generic[T]):
+class Route[T]:
     method: str
     template: Template
     target: T
 
 
-class Router(Generic[T]):
+class Router[T]:
     """Finds the route for a request.
 
     Routes are indexed by a literal segment of their path. Routes with the same segment are tried in the order given.

@@ -240,7 +240,7 @@ def _make_handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
     return handle
 
 
-async def _stream_lines(exchange: Exchange, answers: AsyncGenerator[Message, None]) -> AsyncGenerator[Buffer, None]:
+async def _stream_lines(exchange: Exchange, answers: AsyncGenerator[Message]) -> AsyncGenerator[Buffer]:
     """Yields an empty chunk when the first response arrives, then one JSON line per response.
 
     An error before the first response is raised. A later DwError becomes the last line.

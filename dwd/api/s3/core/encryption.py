@@ -204,7 +204,7 @@ def _parse_flag(name: str, text: str) -> bool:
 def _is_valid_kms_context(text: str) -> bool:
     try:
         pairs = json.loads(_decode_base64(text).decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return isinstance(pairs, dict) and all(isinstance(value, str) for value in pairs.values())
 
@@ -232,7 +232,7 @@ def _parse_encryption(algorithm: str, key_id: str) -> Encryption:
 def _decode_base64(text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return b""
 
 

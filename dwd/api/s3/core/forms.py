@@ -185,7 +185,7 @@ def _read_parameter(head: Message, header: str, name: str) -> str:
         raise _malformed_error()
     try:
         return collapse_rfc2231_value(head.get_param(name, "", header))
-    except (ValueError, TypeError):  # continuations and charsets of RFC 2231 that make no sense
+    except ValueError, TypeError:  # continuations and charsets of RFC 2231 that make no sense
         raise _malformed_error() from None
 
 

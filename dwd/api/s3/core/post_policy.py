@@ -113,7 +113,7 @@ def check_policy(encoded: str, form: Form, *, bucket: str, now_ms: int) -> SizeR
 def _decode(encoded: str) -> dict[str, Any]:
     try:
         policy = json.loads(base64.b64decode(encoded, validate=True))
-    except (binascii.Error, ValueError, RecursionError):
+    except binascii.Error, ValueError, RecursionError:
         policy = None
     if not isinstance(policy, dict):
         raise _policy_error("it is not a base64-encoded JSON object")
@@ -137,7 +137,7 @@ def _parse_size_range(condition: list[Any]) -> SizeRange:
         raise _policy_error("content-length-range requires two numbers")
     try:
         least, most = int(condition[1]), int(condition[2])
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise _policy_error("content-length-range requires two numbers") from None
     if not 0 <= least <= most:
         raise _policy_error("content-length-range is empty")

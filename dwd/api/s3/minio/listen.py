@@ -65,7 +65,7 @@ class _EventStream:
         self._secret = ""
         self._checked_at = self._clock.monotonic()
 
-    async def generate(self, rule: Rule) -> AsyncGenerator[Buffer, None]:
+    async def generate(self, rule: Rule) -> AsyncGenerator[Buffer]:
         """Yields a keep-alive once the listener is registered, and then events. Only that first step raises DwError."""
         feed, clock = self._services.feed, self._clock
         keep_alive = b'{"Records":null}\n' if "ping" in self._exchange.head.query else b" "

@@ -211,7 +211,7 @@ class Verifier:
                 texts = [_unescape(text) for text in texts] if escaped else texts
                 joined = b"".join(texts) if escaped or masked is line else b"".join(texts).replace(_MASK, b'"')
                 encoded = pack(1, sequence, chain, 1, int(unix_ms), *map(len, texts)) + joined
-            except (ValueError, struct.error):
+            except ValueError, struct.error:
                 raise self._error(Fault.MALFORMED, f"record {sequence} has an invalid text field") from None
             leaf = sha256(encoded).digest()
             if leaf != a2b_hex(claimed):

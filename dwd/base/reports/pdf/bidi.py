@@ -12,7 +12,6 @@ import re
 import unicodedata
 from collections.abc import Callable, Sequence
 from itertools import groupby
-from typing import TypeVar
 
 BRACKET_DEPTH_MAX = 63
 _CLASSES = dict(zip(("L", "R", "AL", "EN", "AN", "ES", "ET", "CS", "NSM", "BN"), "LRAEN+$,mm", strict=True))
@@ -21,8 +20,6 @@ _CLASSES = dict(zip(("L", "R", "AL", "EN", "AN", "ES", "ET", "CS", "NSM", "BN"),
 The neutral classes are represented by a space.
 """
 _CLOSING = {"(": ")", "[": "]", "{": "}"}
-
-Item = TypeVar("Item")
 
 
 def compute_bidi_levels(text: str) -> list[int]:
@@ -41,7 +38,7 @@ def compute_bidi_levels(text: str) -> list[int]:
     return [{"R": 1, "E": 2, "N": 2}.get(kind, 0) for kind in kinds[1:]]  # N2, I1
 
 
-def in_visual_order(line: Sequence[Item], level_of: Callable[[Item], int]) -> list[Item]:
+def in_visual_order[Item](line: Sequence[Item], level_of: Callable[[Item], int]) -> list[Item]:
     """Returns the items of one line from left to right (L2)."""
     ordered: list[Item] = []
     for _, span in groupby(line, lambda item: level_of(item) > 0):

@@ -19,7 +19,6 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
 from dwd.base.ids import BlockId
@@ -60,8 +59,6 @@ MOVES_MAX = 3
 
 _NOT_IN_OVERLAY = Place(0, 0, 0, 0)
 """The sentinel for a key that is not in the overlay. Volume 0 never holds a fragment."""
-
-R = TypeVar("R")
 
 
 class Volumes:
@@ -375,7 +372,7 @@ class Volumes:
                 await self.flush()
         await self.run(self._close_files)
 
-    async def run(self, work: Callable[[], R]) -> R:
+    async def run[R](self, work: Callable[[], R]) -> R:
         """Runs `work` on a worker thread, and reports IndexDamaged to `on_damaged`."""
         try:
             return await asyncio.get_running_loop().run_in_executor(self._pool, work)
@@ -400,7 +397,7 @@ class Volumes:
         for _ in range(MOVES_MAX):
             try:
                 return self._read(key, place, offset, length, cache=cache)
-            except (Corrupt, StorageFailed):
+            except Corrupt, StorageFailed:
                 new_place = self.find_place(key)
                 if new_place == place:
                     raise

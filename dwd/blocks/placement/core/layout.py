@@ -154,7 +154,7 @@ def decode_layout(raw: bytes) -> Layout:
         raise VersionRefused("blocks.layout_version", f"unsupported layout version {version}", version=version)
     try:
         devices, offset = (_decode_devices_v1 if version == 1 else _decode_devices)(raw, count)
-    except (IndexError, struct.error, UnicodeDecodeError):
+    except IndexError, struct.error, UnicodeDecodeError:
         raise Corrupt("blocks.layout_corrupt", "the layout's device table is truncated") from None
     slots = _slots_from_wire(raw[offset : -_CRC.size], 2 if version == 1 else _index_bytes(count))
     if len(slots) != partitions * width or (slots and max(slots) >= count):

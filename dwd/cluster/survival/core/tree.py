@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import field
-from typing import TypeVar
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id
@@ -20,8 +19,6 @@ from dwd.cluster.survival.core.verdict import Verdict
 from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.meta.core.absences import Absence, AbsenceKind, list_absences
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeRow, NodeStanding
-
-T = TypeVar("T")
 
 LEVELS = ("region", "zone", "rack", "node", "device")
 UP, DEGRADED, UNREACHABLE, DOWN = "up", "degraded", "unreachable", "down"
@@ -163,7 +160,7 @@ def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost,
     )
 
 
-def _group_by(things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, list[T]]]:
+def _group_by[T](things: Iterable[T], name: Callable[[T], str]) -> list[tuple[str, list[T]]]:
     groups: dict[str, list[T]] = {}
     for thing in things:
         groups.setdefault(name(thing), []).append(thing)

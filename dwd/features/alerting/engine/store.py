@@ -16,7 +16,7 @@ import hashlib
 import json
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy
@@ -48,8 +48,6 @@ from dwd.meta.records import (
 )
 from dwd.runtime.turns import run_in_steps
 
-A = TypeVar("A")
-
 HEAD, OPEN, MESSAGES, HISTORY = "alerts/head", "alerts/open/", "alerts/message/", "alerts/history/"
 HISTORY_MAX = 5_000
 READ_SECONDS = 3.0
@@ -61,7 +59,7 @@ PIECE = 200
 class Control(RecordBackend, Protocol):
     """The part of `MetaClient` that the store uses."""
 
-    async def read_nearby(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_nearby[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
 
 @frozen(kw_only=False)
@@ -105,7 +103,7 @@ class EngineStore:
         """Reads the state linearizably. With `nearby`, reads the local replica instead, which needs no quorum."""
         return (await self._load(self._make_reader(nearby=nearby)))[1]
 
-    async def change(self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:
+    async def change[A](self, edit: Callable[[Draft], A], *, tenure: Tenure | None = None) -> A:
         """Applies `edit` to the newest state, stores the change, and returns the result of `edit`.
 
         `edit` runs again after a concurrent change. If it raises, nothing is changed.
@@ -117,7 +115,7 @@ class EngineStore:
 
         return await self.change_in_pieces(work, tenure=tenure)
 
-    async def change_in_pieces(
+    async def change_in_pieces[A](
         self, edit: Callable[[Draft], Work[A]], *, tenure: Tenure | None = None, nearby: bool = False
     ) -> A:
         """Works like `change`, but `edit` may yield to the event loop.

@@ -298,7 +298,7 @@ class Recorder:
     async def _read(self, batch: Batch) -> list[bytes]:
         try:
             return await asyncio.to_thread(self._spool.read, batch)
-        except (Corrupt, StorageFailed):
+        except Corrupt, StorageFailed:
             self._count_lost(batch.count or 1, "damaged")
             return [encode_loss_event(batch.count, batch.since_ms, "a spool file on the node was corrupt")]
 

@@ -14,7 +14,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import TypeVar
 
 import structlog
 
@@ -32,8 +31,6 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.local import LocalGroups
 from dwd.meta.peers import Peers
 from dwd.runtime.concurrency import fan_out
-
-A = TypeVar("A")
 
 ASK_SECONDS = 5.0
 """The timeout of a query to one replica."""
@@ -88,7 +85,7 @@ class Replicas:
                     return second_head if second_head.last > head.last else head
         return head
 
-    async def query_confirmed(
+    async def query_confirmed[A](
         self, question: StaleQuery[A], gist: Callable[[A], Hashable], *, brief: StaleQuery[A] | None = None
     ) -> A:
         """Runs a query on the replicas, and returns a result on which two of them agree.
@@ -171,7 +168,7 @@ class Replicas:
         if wrong or differ:
             await self.report_corruption(wrong[0] if wrong else "replicas returned different results")
 
-    async def _query_replica(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
+    async def _query_replica[A](self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
         until = min(deadline, self._clock.monotonic() + ASK_SECONDS)
         if node == self._node:
             return await self._local.answer(AUDIT_GROUP, question, deadline=until)

@@ -177,7 +177,7 @@ class Archive:
             await self._lock(replace(entry, lock=lock), now)
         return entry
 
-    async def iter_objects(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo, None]:
+    async def iter_objects(self, prefix: str = "", *, after: str = "") -> AsyncGenerator[ObjectInfo]:
         """Yields what `put` stored, in key order, ignoring later versions and delete markers."""
         if not (bucket := self.state().bucket or (await self.fetch_state()).bucket):
             return

@@ -24,7 +24,7 @@ from dwd.features.audit.retention.full_log import FullLog
 from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.runtime.turns import run_in_steps
 
-Pages = AsyncGenerator[Sequence[Record], None]
+Pages = AsyncGenerator[Sequence[Record]]
 """A stream of pages of records. No page is empty."""
 
 
@@ -49,7 +49,7 @@ class Piece:
     """Whether the export may lack newer records, because the audit log's Raft group has no quorum."""
 
 
-async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece, None]:
+async def export(history: FullLog, query: Query, form: Form = Form.JSONL) -> AsyncGenerator[Piece]:
     """Yields the records that the query selects, oldest first.
 
     A JSON Lines export that is filtered only by time has no gaps, so that its hash chain can be verified.
@@ -91,7 +91,7 @@ async def describe_missing_start(history: FullLog, query: Query) -> list[str]:
 
 async def export_signed(
     history: FullLog, pages: Pages, first: int, last: int, selection: str = ""
-) -> AsyncGenerator[Piece, None]:
+) -> AsyncGenerator[Piece]:
     """Yields a signed JSON Lines export of the pages.
 
     `selection` describes the filter, if any. In an unfiltered export, each Merkle root follows the last record it
@@ -120,7 +120,7 @@ def _interleave_roots(page: Sequence[Record], roots: dict[int, Root]) -> Iterato
             yield lines.root_line(roots[record.sequence])
 
 
-async def _export_unsigned(pages: Pages, form: Form, first: int, last: int) -> AsyncGenerator[Piece, None]:
+async def _export_unsigned(pages: Pages, form: Form, first: int, last: int) -> AsyncGenerator[Piece]:
     yield Piece(data=lines.CSV_HEADER.encode() if form is Form.CSV else b"", total=last - first + 1)
     async for page in pages:
         text_lines = map(lines.csv_line, page) if form is Form.CSV else (cef_line(record) + "\n" for record in page)

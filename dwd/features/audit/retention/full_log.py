@@ -66,7 +66,7 @@ class FullLog:
             raise _make_missing_error(first - 1)
         return first
 
-    async def iter_pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record], None]:
+    async def iter_pages(self, first: int, last: int) -> AsyncGenerator[Sequence[Record]]:
         """Yields the records from `first` to `last` in order, as nonempty pages."""
         while first <= last:
             try:
@@ -147,7 +147,7 @@ class FullLog:
             records=tuple(matches[:limit]), cursor=matches[limit].sequence if len(matches) > limit else following
         )
 
-    async def _list_segments(self, first: int, last: int) -> AsyncGenerator[Segment, None]:
+    async def _list_segments(self, first: int, last: int) -> AsyncGenerator[Segment]:
         """Yields segments that together hold the records from `first` to `last`. Raises Corrupt at a gap."""
         async with aclosing(list_segments(self._archive, first)) as segments:
             while first <= last:

@@ -86,7 +86,7 @@ async def store(archive: Archive, state: ArchiveState, records: Sequence[Record]
     return _parse_segment(await archive.put(state, stem, "jsonl", content))
 
 
-async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
+async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segment]:
     """Yields the segments that end at or after record `sequence`. They may overlap if two nodes archived at once."""
     state = await archive.fetch_state()
     sequence = max(sequence, state.expired + 1)

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import cast
 
 from dwd.base.blocks import Owner
 from dwd.base.errors import Corrupt
@@ -25,10 +25,8 @@ from dwd.objects.context import Context
 WASTE_BYTES_MAX = 256 * KIB
 """How many bytes of other objects a read may include. A hard disk passes over them faster than it seeks."""
 
-T = TypeVar("T")
 
-
-def split_by_size(items: Iterable[T], size_of: Callable[[T], int], bytes_max: int) -> Iterator[list[T]]:
+def split_by_size[T](items: Iterable[T], size_of: Callable[[T], int], bytes_max: int) -> Iterator[list[T]]:
     """Splits items, in order, into lists of at most `bytes_max`. A larger item is alone."""
     batch: list[T] = []
     total = 0

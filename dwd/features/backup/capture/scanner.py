@@ -113,7 +113,7 @@ class Scanner:
         keys = replace(keys, tree=await draft.save())
         return SliceResult(keys=keys, work=work, written_bytes=self._writer.written_bytes - written_before)
 
-    async def _read_batches(self, order: Slice) -> AsyncGenerator[list[VersionImage], None]:
+    async def _read_batches(self, order: Slice) -> AsyncGenerator[list[VersionImage]]:
         """Yields the versions of the range that the scan has not passed, in order."""
         dr, end, position = self._dr, order.keys.end, order.keys.scanned or order.keys.start
         for bucket in self.watcher.control.buckets:

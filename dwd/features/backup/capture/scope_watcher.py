@@ -12,7 +12,6 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from operator import attrgetter
-from typing import TypeVar
 
 from dwd.base.errors import Corrupt, NotFound, VersionRefused
 from dwd.base.work import collect
@@ -43,7 +42,6 @@ KEYS_AT_ONCE = 32
 DELETED_BUCKETS_MAX = 10_000
 SEARCHED_MAX = 1_000
 """The most owners that are searched for among the users one by one. For more, one pass over the users is faster."""
-_Item = TypeVar("_Item", bound=SavedBucket | SavedUser)
 _get_name = attrgetter("name")
 
 
@@ -169,7 +167,7 @@ class ScopeWatcher:
                 if (key := keys[image.bucket]) is not None:
                     try:
                         inline = inline and key.inline.open(inline, context=encryption_context(image.bucket, image.key))
-                    except (Corrupt, VersionRefused):
+                    except Corrupt, VersionRefused:
                         pass
                     else:
                         yield content, inline
@@ -194,7 +192,7 @@ class ScopeWatcher:
                 owner = encryption_context(row.name, image.key)
                 inline = image.inline and self._keys.bucket(row).inline.open(image.inline, context=owner)
                 return unwrap_content_key(self._keys, row, image.key, content), inline
-            except (Corrupt, NotFound, VersionRefused):  # it may belong to another bucket of that name
+            except Corrupt, NotFound, VersionRefused:  # it may belong to another bucket of that name
                 continue
         # A scanned row has no stamp. If its bucket was replaced during the scan, the history has the row again.
         bucket = _find(self._latest.buckets, image.bucket)
@@ -203,17 +201,19 @@ class ScopeWatcher:
         raise history_lost_error(f"no key can decrypt {image.bucket}/{image.key}: its bucket was deleted")
 
 
-def _find(items: tuple[_Item, ...], name: str) -> _Item | None:
+def _find[Item: SavedBucket | SavedUser](items: tuple[Item, ...], name: str) -> Item | None:
     """Searches items that are sorted by name."""
     index = bisect_left(items, name, key=_get_name)
     return items[index] if index < len(items) and items[index].name == name else None
 
 
-def _merge(items: tuple[_Item, ...], changed: Mapping[str, _Item | None]) -> tuple[_Item, ...]:
+def _merge[Item: SavedBucket | SavedUser](
+    items: tuple[Item, ...], changed: Mapping[str, Item | None]
+) -> tuple[Item, ...]:
     """Adds, replaces and removes items, which stay sorted by name."""
     if not changed:
         return items
-    merged: list[_Item] = []
+    merged: list[Item] = []
     start = 0
     for name in sorted(changed):
         index = bisect_left(items, name, start, key=_get_name)

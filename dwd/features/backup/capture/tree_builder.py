@@ -28,7 +28,6 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from operator import attrgetter
-from typing import TypeVar
 
 from dwd.base.errors import Conflict, DwError
 from dwd.base.estimates import Work
@@ -77,8 +76,6 @@ from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, TrimHistory, Ve
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.turns import run_in_steps
-
-T = TypeVar("T")
 
 CHECKPOINT_SECONDS = 10.0
 """The length of a slice of the scan."""
@@ -203,7 +200,7 @@ class TreeBuilder:
         await self._checkpoint()
         return self._cursor
 
-    async def use_hold(self, work: Callable[[Hold], Awaitable[T]]) -> T:
+    async def use_hold[T](self, work: Callable[[Hold], Awaitable[T]]) -> T:
         """Calls `work` with the changelog hold, and again whenever a split or merge interrupts it."""
 
         async def use_current_shards() -> T:

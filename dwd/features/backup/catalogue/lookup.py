@@ -137,7 +137,7 @@ async def is_repo_unmounted(dr: DrContext, arguments: Mapping[str, str]) -> bool
         return False
     try:
         await read_config(DirectoryTarget(Path(location)))
-    except (NotFound, StorageFailed):
+    except NotFound, StorageFailed:
         return True
     return False
 

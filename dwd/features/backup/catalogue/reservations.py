@@ -94,7 +94,7 @@ async def _holds_repo(location: str, key: RepositoryKey, bucket: HttpBucket) -> 
     prefix = parse_location(location)[2]
     try:
         return (await read_config(S3Target(bucket, prefix))).public == key.public
-    except (Corrupt, VersionRefused):
+    except Corrupt, VersionRefused:
         return True
     except NotFound:
         folders = (f"{prefix.strip('/')}/{folder}/".lstrip("/") for folder in ("manifests", "packs", "trees"))

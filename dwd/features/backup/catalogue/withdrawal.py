@@ -61,7 +61,7 @@ async def _replace_by_stub(repository: Repository, number: int) -> None:
     if not await repository.target.exists(stub):
         try:
             await read_manifest_or_stub(repository, numbered_path("manifests", number))
-        except (Corrupt, VersionRefused):
+        except Corrupt, VersionRefused:
             await stub_lost_manifest(repository, number)
     try:
         await replace_with_stub(repository, number)

@@ -32,12 +32,12 @@ class Timetable:
         """Returns the first scheduled time after `unix_ms`, in Unix ms. Raises InvalidArgument."""
         try:
             now = datetime.fromtimestamp(unix_ms // 1000, ZoneInfo(self.zone))
-        except (ZoneInfoNotFoundError, ValueError, OSError):
+        except ZoneInfoNotFoundError, ValueError, OSError:
             hint = "specify a time zone such as UTC or Europe/Berlin"
             raise InvalidArgument("dr.time_zone", f"unknown time zone {self.zone[:64]!r}", hint=hint) from None
         try:
             return int(next(CronSim(_NICKNAMES.get(self.cron, self.cron), now)).timestamp()) * 1000
-        except (CronSimError, StopIteration):
+        except CronSimError, StopIteration:
             hint = f"specify {', '.join(_NICKNAMES)}, or a five-field cron expression such as '30 2 * * *'"
             raise InvalidArgument("dr.schedule", f"{self.cron[:64]!r} is not a valid schedule", hint=hint) from None
 

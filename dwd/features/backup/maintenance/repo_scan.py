@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, LiteralString, TypeVar
+from typing import Any, LiteralString
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.frozen import frozen
@@ -41,8 +41,6 @@ from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.tree_files import HIDES_PACKS, NeededFile, TreeFiles
 from dwd.runtime.concurrency import for_each_concurrent
-
-A = TypeVar("A")
 
 FINDINGS_MAX = 1_000
 OBJECTS_NAMED_MAX = 100
@@ -83,7 +81,7 @@ def find_incomplete_backups(chain: Chain) -> list[str]:
     ]
 
 
-async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
+async def batches[A](items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
     """Yields the items in lists of at most BATCH."""
     batch = []
     async for item in items:
@@ -95,7 +93,7 @@ async def batches(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
         yield batch
 
 
-async def process_in_batches(items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
+async def process_in_batches[A](items: Sequence[A], act: Callable[[A], Awaitable[None]], tick: Tick) -> None:
     """Calls `act` on a few items at a time, and `tick` before each batch."""
     for start in range(0, len(items), SEGMENTS_AT_ONCE):
         await tick()

@@ -120,7 +120,7 @@ async def append_manifest(
                 continue
             try:
                 link, digest = await read_manifest_or_stub(repository, path)
-            except (Corrupt, VersionRefused):  # damage to an old backup must not prevent a new one
+            except Corrupt, VersionRefused:  # damage to an old backup must not prevent a new one
                 continue
             previous = digest if number == newest else previous
             if isinstance(link, Manifest) and (link.policy, link.hold) == (draft.policy, draft.hold):

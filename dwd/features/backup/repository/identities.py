@@ -47,7 +47,7 @@ class Identity:
         """Decrypts a wrapped key. Returns None if it was not wrapped for this identity."""
         try:
             return _SUITE.decrypt(wrapped, X25519PrivateKey.from_private_bytes(self.secret), info=_INFO)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             return None
 
 

@@ -210,7 +210,7 @@ class IndexFiles:
         async def read(path: str) -> None:
             try:
                 await index.note_file(path, await self._read(path))
-            except (Corrupt, VersionRefused):
+            except Corrupt, VersionRefused:
                 damaged.append(path)
 
         later = files[bisect_left(files, prefixes[0], key=_high) :] if prefixes else []

@@ -204,7 +204,7 @@ class Repository:
         if not await self.target.put(path, [sealed]):
             try:
                 _ = await self.check(path)
-            except (Corrupt, VersionRefused):  # a new backup must not inherit the damage
+            except Corrupt, VersionRefused:  # a new backup must not inherit the damage
                 await self.overwrite(path, sealed)
             else:
                 return 0

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from pathlib import Path
-from typing import LiteralString, TypeVar
+from typing import LiteralString
 
 import apsw
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -24,8 +24,6 @@ BATCH_BYTES = 2 * MIB
 END = b"\xff"
 """A value that is greater than the sort key of every object version."""
 
-A = TypeVar("A")
-
 
 class ScratchDatabase:
     """A temporary database that is created on first use and deleted on garbage collection. A failure empties it."""
@@ -36,11 +34,11 @@ class ScratchDatabase:
         self._lock = threading.Lock()
         self._connection: apsw.Connection | None = None
 
-    async def run(self, work: Callable[[apsw.Connection], A]) -> A:
+    async def run[A](self, work: Callable[[apsw.Connection], A]) -> A:
         """Runs `work` as one transaction in a thread. Raises StorageFailed or Busy."""
         return await asyncio.to_thread(self._run, work)
 
-    def _run(self, work: Callable[[apsw.Connection], A]) -> A:
+    def _run[A](self, work: Callable[[apsw.Connection], A]) -> A:
         with self._lock:
             connection, self._connection = self._connection, None
             try:

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import zstandard
 
@@ -42,8 +42,6 @@ from dwd.features.backup.repository.core.values import Tree
 from dwd.features.backup.repository.targets.port import Target
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
-N = TypeVar("N")
-
 READS_AT_ONCE = 8
 PAGES_AT_ONCE_MAX = 16
 WHOLE_FILE_BYTES_MAX = 64 * KIB
@@ -66,7 +64,7 @@ class TreeSource(Protocol):
     async def rows(self, page: str) -> list[Row]: ...
 
 
-async def load_node(repository: TreeSource, shape: type[N], path: str) -> N:
+async def load_node[N](repository: TreeSource, shape: type[N], path: str) -> N:
     """Reads a JSON file of a tree."""
     return await asyncio.to_thread(from_json, shape, await repository.load(path))
 

@@ -201,7 +201,7 @@ class InstantRestores:
                 for lost in view.losses:
                     if lost.last > start and lost.first <= end:
                         raise lost.error.with_traceback(None)
-            except (Corrupt, StorageFailed):
+            except Corrupt, StorageFailed:
                 row = self._dr.meta.view.job(attempt.job)
                 if row is None or row.is_finished or row.step_name == BEGIN:  # such a job does not block prunes
                     self.sources.forget(attempt.job)
@@ -229,7 +229,7 @@ class BackupSource:
         index = bisect_right(self._block_ends, position)
         return self._block_ends[index] if index < len(self._block_ends) else None
 
-    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self, wanted: ByteRange, unsealer: Unsealer) -> AsyncGenerator[Buffer]:
         dr, ends = self._source.dr, self._block_ends
         for index in range(bisect_right(ends, wanted.start), len(ends)):
             block = self._item.saved.blocks[index]

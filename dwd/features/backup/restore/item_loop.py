@@ -66,7 +66,7 @@ class ItemLoop:
         self._budget = _PacedBudget(source.dr, budget, pace)
         self._placed = 0
 
-    async def run(self, names: NameRange) -> AsyncGenerator[RangeProgress, None]:
+    async def run(self, names: NameRange) -> AsyncGenerator[RangeProgress]:
         """Yields the progress after each batch. The last tally is at `names.last`."""
         checkpoint, tally, work = Tally(), Tally(), Work()
         async for batch, resume in self._source.scan_range(names.after, names.last, self._size_batch):

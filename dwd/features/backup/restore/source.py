@@ -119,7 +119,7 @@ class Source:
             if batch:
                 yield batch
 
-    def scan(self, after: VersionName | None = None) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+    def scan(self, after: VersionName | None = None) -> AsyncGenerator[tuple[list[Item], VersionName | None]]:
         """Yields the same as `batches`, each with the name after which a scan can resume, if there is one.
 
         Where few versions are to be restored, it also yields empty batches, so that the caller can save its progress.
@@ -128,7 +128,7 @@ class Source:
 
     def scan_range(
         self, after: VersionName | None, last: VersionName | None, batch_bytes: Callable[[], int]
-    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None]]:
         """Works like `scan`, but ends at `last` unless it is of a sample. A batch is full at `batch_bytes()`."""
         is_selective = self.spec.is_selective and self.spec.versions is not VersionChoice.NONE
         scan = self._scan_selection if is_selective else self._scan_scope
@@ -136,7 +136,7 @@ class Source:
 
     async def _scan_scope(
         self, after: VersionName | None, last: VersionName | None, batcher: _Batcher
-    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None]]:
         if self.spec.versions is VersionChoice.NONE:
             return
         chooser, scanned = Chooser(self.spec), 0
@@ -160,7 +160,7 @@ class Source:
 
     async def _scan_selection(
         self, after: VersionName | None, last: VersionName | None, batcher: _Batcher
-    ) -> AsyncGenerator[tuple[list[Item], VersionName | None], None]:
+    ) -> AsyncGenerator[tuple[list[Item], VersionName | None]]:
         async for entry in Selection(self.dr, self.spec, self.view, after, last).iter_items():
             if isinstance(entry, VersionName):
                 yield await self._mark_other_contents(batcher.take()), entry

@@ -192,7 +192,7 @@ class _ScannedBody(_InspectedBody):
         super().__init__(body)
         self._scanner, self._threads, self._part = scanner, threads, part
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the body's chunks. Raises PermissionDenied on finding a card number."""
         scanner, loop, on_loop = self._scanner, asyncio.get_running_loop(), 0
         if self._part:
@@ -216,7 +216,7 @@ class _SampledBody(_InspectedBody):
         super().__init__(body)
         self._submit_sample = offer
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         """Yields the body's chunks, and then submits its first bytes to the detectors of sensitive data."""
         sample = bytearray()
         async with aclosing(self._body.chunks()) as chunks:

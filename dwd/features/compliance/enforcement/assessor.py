@@ -13,7 +13,6 @@ import asyncio
 import json
 from collections.abc import Awaitable, Iterator, Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 import structlog
 
@@ -32,8 +31,6 @@ from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.records import Kept
-
-T = TypeVar("T")
 
 RETEST_MS = 6 * 3_600_000
 RETRY_MS = 300_000
@@ -176,7 +173,7 @@ class Assessor:
         return tested
 
 
-async def _run_check_step(step: Awaitable[T]) -> T | CheckFinding:
+async def _run_check_step[T](step: Awaitable[T]) -> T | CheckFinding:
     try:
         async with asyncio.timeout(STEP_SECONDS):
             return await step

@@ -8,7 +8,6 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
-from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, VersionRefused
@@ -20,12 +19,10 @@ from dwd.meta.records import Records, iter_record_rows, retry_on_conflict
 from dwd.net.keys.keyring import Keyring
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 
-V = TypeVar("V")
-
 OPENED_MAX = 4_096
 
 
-class VerifiedRecords(Generic[V]):
+class VerifiedRecords[V]:
     """The records of one kind. A record whose digest does not match counts as absent."""
 
     def __init__(self, kind: str, shape: type[V], *, meta: MetaClient, clock: Clock, ring: Keyring) -> None:

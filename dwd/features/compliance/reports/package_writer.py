@@ -36,7 +36,7 @@ class Member:
     """A file of a package. Its content is fetched only when it is written."""
 
     name: str
-    content: Callable[[], AsyncGenerator[bytes, None]]
+    content: Callable[[], AsyncGenerator[bytes]]
     samples: tuple[Sample, ...] = ()
     """One-line examples of the evidence in this file, which a compliance report shows."""
 
@@ -47,7 +47,7 @@ async def stream_zip_package(
     sign: Callable[[bytes], Awaitable[bytes]],
     *,
     unix_ms: int,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yields the zip file in chunks. `heading` holds the manifest's fields that precede its list of files.
 
     Raises InvalidArgument if there are too many files, and whatever fetching a file's content raises.
@@ -74,7 +74,7 @@ async def stream_zip_package(
 def member_from_bytes(name: str, content: bytes, *samples: Sample) -> Member:
     """Returns a member whose content is already in memory."""
 
-    async def stream() -> AsyncGenerator[bytes, None]:
+    async def stream() -> AsyncGenerator[bytes]:
         yield content
 
     return Member(name=name, content=stream, samples=samples)
@@ -109,7 +109,7 @@ class _Writer:
         self.archive: zipfile.ZipFile = zipfile.ZipFile(self.sink, "w")  # type: ignore[call-overload]
         self.archive.comment = bytes(SEAL_BYTES)
 
-    async def add(self, member: Member) -> AsyncGenerator[bytes, None]:
+    async def add(self, member: Member) -> AsyncGenerator[bytes]:
         digest, size = hashlib.sha256(), 0
         with self.archive.open(self._build_zip_info(member.name), "w", force_zip64=True) as stream:
             async with aclosing(member.content()) as chunks:

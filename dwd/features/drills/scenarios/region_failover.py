@@ -237,7 +237,7 @@ class Client:
                 async with asyncio.timeout(WRITE_SECONDS):
                     self._region = await self._write()
                 self._gap_seconds, self._served_at = self.gap_seconds, self._clock.monotonic()
-            except (DwError, TimeoutError):
+            except DwError, TimeoutError:
                 self._region, self.failures = "", self.failures + 1
             self.writes += 1
             await asyncio.sleep(PAUSE_SECONDS)

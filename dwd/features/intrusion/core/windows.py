@@ -9,9 +9,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator
-from typing import Generic, TypeVar
-
-Cell = TypeVar("Cell", bound=Hashable)
 
 CELLS_MAX = 6_000
 SUBJECT_CELLS = 3
@@ -20,7 +17,7 @@ SLOTS = 12
 """The number of time slots in a window. Whole slots expire, so a count can expire up to one slot early."""
 
 
-class _Window(Generic[Cell]):
+class _Window[Cell: Hashable]:
     """The base of sliding windows. It maps each subject to its numeric cells, oldest first."""
 
     def __init__(self, seconds: int) -> None:

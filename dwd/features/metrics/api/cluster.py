@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from enum import StrEnum
 from functools import lru_cache
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
@@ -49,7 +48,6 @@ MERGE_SECONDS = 0.1
 
 Calls = Callable[[NodeId, pb.TellMetricsRequest, float], Awaitable[pb.TellMetricsReply]]
 """Queries another node, with a timeout in seconds. Raises DwError."""
-Word = TypeVar("Word", bound=StrEnum)
 
 
 class ClusterHistory:
@@ -88,7 +86,7 @@ class ClusterHistory:
                 return await self._fetch_partials(node, request, queries, span, deadline - MERGE_SECONDS)
             except InvalidArgument:
                 raise
-            except (DwError, TimeoutError):
+            except DwError, TimeoutError:
                 return None
 
         replies = await map_concurrent(names, query_node)
@@ -247,7 +245,7 @@ def decode_partials(reply: pb.TellMetricsReply, queries: int, points: int) -> li
     return partials
 
 
-def _parse_enum(text: str, default: Word, what: str) -> Word:
+def _parse_enum[Word: StrEnum](text: str, default: Word, what: str) -> Word:
     try:
         return type(default)(text) if text else default
     except ValueError:

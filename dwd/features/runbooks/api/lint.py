@@ -116,7 +116,7 @@ def build_method_request(method: str, request: Mapping[str, Any]) -> Any:
     for name, value in request.items():
         try:
             json_format.ParseDict({name: value}, message)
-        except (json_format.Error, ValueError, TypeError):  # its text quotes the value, which may be secret
+        except json_format.Error, ValueError, TypeError:  # its text quotes the value, which may be secret
             hint = "see /api/v1/openapi.json for the request format"
             raise InvalidArgument("runbook.request", f"invalid value for {name} in {method}", hint=hint) from None
     return message

@@ -64,7 +64,7 @@ def read_document(source: str) -> Node:
         raise syntax_error(
             error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
         ) from None
-    except (yaml.YAMLError, ValueError, OverflowError):
+    except yaml.YAMLError, ValueError, OverflowError:
         raise syntax_error(1, "invalid YAML: the file contains non-text characters") from None
     if len(documents) != 1:
         raise syntax_error(documents[1].line if documents else 1, "a file must contain exactly one runbook")

@@ -41,7 +41,7 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
         raise _build_error(
             error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
         ) from None
-    except (yaml.YAMLError, ValueError, OverflowError, RecursionError):
+    except yaml.YAMLError, ValueError, OverflowError, RecursionError:
         raise _build_error(1, "invalid YAML: nested too deeply, or contains non-text characters") from None
     objectives: dict[str, Objective] = {}
     for document in documents:

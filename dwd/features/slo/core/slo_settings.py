@@ -22,7 +22,7 @@ class TimeZone(Kind[str]):
             return text
         try:
             return ZoneInfo(text).key
-        except (ZoneInfoNotFoundError, OSError):
+        except ZoneInfoNotFoundError, OSError:
             raise ValueError(text) from None
 
 

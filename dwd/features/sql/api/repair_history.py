@@ -17,7 +17,7 @@ from dwd.pb.admin.v1 import heal_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2_grpc
 
 
-async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def repair_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     """Yields each node's repairs in pages.
 
     Raises Unavailable if a node that matches the filter does not respond. It also raises if a node's pages do not

@@ -51,7 +51,7 @@ class SqlServicer(sql_pb2_grpc.SqlServicer):
     def __init__(self, context: FeatureContext, queries: QueryService) -> None:
         self._context, self._queries = context, queries
 
-    async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply, None]:
+    async def RunQuery(self, request: pb.RunQueryRequest, context: Context) -> AsyncGenerator[pb.RunQueryReply]:
         requester = operator_requester(self._context, peer_of(context))
         replies = self._queries.stream_messages(
             requester, statement_of(request), lambda part: encode_result_part(part, requester.request.id)

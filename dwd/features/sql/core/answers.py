@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
-
 from dwd.base.frozen import frozen
 
 
@@ -58,4 +56,4 @@ class Summary:
     """
 
 
-Part: TypeAlias = Head | Batch | Progress | Summary
+type Part = Head | Batch | Progress | Summary

@@ -28,7 +28,7 @@ def find_codec(name: str) -> str | None:
     """Returns Python's canonical name for an encoding, or None if the encoding is not supported."""
     try:
         canonical = codecs.lookup(name).name
-    except (LookupError, ValueError, OSError):
+    except LookupError, ValueError, OSError:
         return None
     return canonical if canonical in _CODECS else None
 

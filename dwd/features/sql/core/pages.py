@@ -16,7 +16,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
-from typing import TypeAlias
 
 from dwd.base.work import Work
 
@@ -24,8 +23,8 @@ BETWEEN, NULL, ITEM = b"\xff", b"\xfe", b"\xfd"
 CELLS_A_PIECE = 2_000
 _NUMBER = struct.Struct(">I")
 
-Cell: TypeAlias = str | int | float | tuple[str, ...] | Mapping[str, str] | None
-Row: TypeAlias = Mapping[str, Cell]
+type Cell = str | int | float | tuple[str, ...] | Mapping[str, str] | None
+type Row = Mapping[str, Cell]
 
 
 def join_page(rows: int, columns: Iterable[bytes]) -> bytes:

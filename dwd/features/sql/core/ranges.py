@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from dwd.base.units import UNIX_MS_MAX
 from dwd.meta.core.shard.ranges import LAST, prefix_end
@@ -32,7 +32,7 @@ class Range(NamedTuple):
         return text
 
 
-Ranges: TypeAlias = tuple[Range, ...]
+type Ranges = tuple[Range, ...]
 """Sorted, non-empty ranges that neither overlap nor touch."""
 ALL: Ranges = (Range(b"", LAST),)
 
@@ -66,7 +66,9 @@ def merge_ranges(ranges: Iterable[Range]) -> Ranges:
 
 
 def complement(ranges: Ranges) -> Ranges:
-    return merge_ranges(map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST)))
+    return merge_ranges(
+        map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST), strict=False)
+    )
 
 
 def intersect_ranges(left: Ranges, right: Ranges) -> Ranges:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from dwd.base.frozen import frozen
 from dwd.base.limits import KEY_BYTES_MAX
@@ -24,9 +24,9 @@ NAMED_MAX = 256
 BUCKET_CHARACTERS_MAX = 63
 VALUE_BYTES_MAX = KEY_BYTES_MAX + 1
 
-Case: TypeAlias = Mapping[str, Ranges]
+type Case = Mapping[str, Ranges]
 """One alternative of a scan's filter. It matches the rows in which every listed column is within its ranges."""
-Filter: TypeAlias = tuple[Case, ...]
+type Filter = tuple[Case, ...]
 """Matches the rows that match any of its cases."""
 EVERY_ROW: Filter = ({},)
 
@@ -77,7 +77,7 @@ class OperatorTable:
     table: Table
     method: str
     """The admin API method whose authorization and auditing apply to a scan, such as "Events/ListEvents"."""
-    rows: Callable[[Any, Scan], AsyncGenerator[Iterable[Row], None]]
+    rows: Callable[[Any, Scan], AsyncGenerator[Iterable[Row]]]
     """Takes the node's context, and yields batches of rows."""
     notice: Callable[[Any], str] | None = None
     """Takes the node's context, and returns a notice for a query that scans the table, or ""."""
@@ -109,7 +109,7 @@ def decode_scan(request: bytes, tables: Iterable[Table]) -> Scan:
                 {column: merge_ranges(map(_decode_range, ranges)) for column, ranges in case.items()} for case in cases
             )
             return Scan(table=name, columns=tuple(columns), filter=parsed, named=tuple(named), distinct=bool(distinct))
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         pass
     raise Failure.INTERNAL.error("the worker requested an invalid scan")
 

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 from dataclasses import field
 from decimal import Decimal
 from enum import StrEnum
-from typing import TypeAlias
 
 from dwd.base.frozen import frozen
 
@@ -15,9 +14,7 @@ TEXT_BYTES_MAX = 256 << 10
 PARAMETERS_MAX = 1000
 DIALECT_SETTING = "dwd.dialect"
 
-Value: TypeAlias = (
-    "bool | int | float | Decimal | str | bytes | dt.date | dt.time | dt.timedelta | tuple[Value, ...] | None"
-)
+type Value = "bool | int | float | Decimal | str | bytes | dt.date | dt.time | dt.timedelta | tuple[Value, ...] | None"
 """The value of a query parameter. `dt.date` also covers `dt.datetime`, and a tuple represents an SQL list."""
 
 

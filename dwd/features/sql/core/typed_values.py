@@ -72,6 +72,6 @@ def parse_typed_value(name: str, kind: str, text: str) -> Value:
     read, example = _TYPES[kind]
     try:
         return read(text)
-    except (ValueError, KeyError, ArithmeticError, InvalidArgument):
+    except ValueError, KeyError, ArithmeticError, InvalidArgument:
         message = f"the value of parameter {name[:64]!r} is not a valid {kind}"
         raise Failure.INVALID_PARAMETER.error(message, hint=f"use a value like {example}") from None

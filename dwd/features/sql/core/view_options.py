@@ -68,7 +68,7 @@ def _guess_values(text: str) -> Iterator[Option]:
     if text.startswith(("[", "{")) and text.count("[") + text.count("{") <= _BRACKETS_MAX:
         try:
             node = cast("yaml.Node", yaml.compose(text, yaml.SafeLoader))  # only an empty text gives None
-        except (yaml.YAMLError, ValueError, OverflowError):
+        except yaml.YAMLError, ValueError, OverflowError:
             return
         pairs = isinstance(node, yaml.MappingNode)
         items = [part for pair in node.value for part in pair] if pairs else node.value

@@ -11,7 +11,7 @@ import select
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.json_form import from_json
@@ -22,8 +22,6 @@ from dwd.runtime.files import Buffer
 
 PIECE_BYTES = MIB
 JOINED_ON_THE_LOOP_BYTES_MAX = 4 * MIB
-
-V = TypeVar("V")
 
 
 class Frame(NamedTuple):
@@ -120,7 +118,7 @@ def _has_event(end: socket.socket, event: int) -> bool:
     return bool(poll.poll(0))
 
 
-def decode_message(shape: type[V], payload: bytes) -> V:
+def decode_message[V](shape: type[V], payload: bytes) -> V:
     """Decodes a worker's JSON payload as the type `shape`. Raises a DwError if it is invalid."""
     try:
         return from_json(shape, payload)

@@ -14,7 +14,6 @@ import asyncio
 import pickle  # nosec B403 - the daemon only writes a pickle, and never reads one
 import weakref
 from collections.abc import AsyncGenerator, Callable
-from typing import TypeAlias
 
 import structlog
 
@@ -47,7 +46,7 @@ _FIELDS = ("sqlstate", "position")
 _HIDE_FILES = frozenset({Protection.OWN_USER, Protection.EMPTY_ROOT, Protection.LANDLOCK})
 """The protections that hide the node's files, including its keys, from a worker. Any one of them is enough."""
 
-Judge: TypeAlias = Callable[[tuple[InjectionFinding, ...]], None]
+type Judge = Callable[[tuple[InjectionFinding, ...]], None]
 
 _log = structlog.get_logger("dwd.sql")
 
@@ -81,7 +80,7 @@ class Execution:
         _ = self._tasks.spawn(self._run_protocol(judge), name="line")
         _ = self._tasks.spawn(self._enforce_limits(), name="watch")
 
-    async def iter_parts(self) -> AsyncGenerator[Part, None]:
+    async def iter_parts(self) -> AsyncGenerator[Part]:
         """Yields the parts of the result, ending with the summary. Raises the query's error if the query fails."""
         while True:
             part = await self._parts.get()

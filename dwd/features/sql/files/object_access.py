@@ -41,7 +41,7 @@ class ObjectAccess:
     """Counts a request against a user's S3 rate limit. Raises Busy with the field `retry_after_seconds`."""
 
     @asynccontextmanager
-    async def open_listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage, None]]:
+    async def open_listing(self, requester: Requester, glob: Glob) -> AsyncIterator[AsyncGenerator[ListPage]]:
         """Yields the pages of keys that may match `glob`. The whole listing is audited as one request on exit."""
         async with self.middleware.wrap_request(
             _build_request(requester, LIST_FILES, Effect.LIST, glob.bucket, glob.prefix)
@@ -104,7 +104,7 @@ class ObjectAccess:
                 message, hint="use the key to copy it to an object without SSE-C, or exclude it"
             ) from None
 
-    async def _list_pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
+    async def _list_pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage]:
         request = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
         while True:
             await self._wait_for_rate_limit(requester)

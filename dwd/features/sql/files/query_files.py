@@ -151,7 +151,7 @@ class QueryFiles:
         try:
             async with aclosing(reader.spans()) as spans:
                 return [piece async for span in spans for piece in span]
-        except (Corrupt, NotFound, Unavailable):  # the object may have been deleted or overwritten
+        except Corrupt, NotFound, Unavailable:  # the object may have been deleted or overwritten
             self._open.pop(pinned, None)
             await self._ensure_reader(pinned)
             raise
@@ -180,7 +180,7 @@ class QueryFiles:
         listed = self._listed
         try:
             path = (await self.find(literal))[0].path
-        except (InvalidArgument, NotFound, PermissionDenied):
+        except InvalidArgument, NotFound, PermissionDenied:
             self._listed = listed
             return
         message = (

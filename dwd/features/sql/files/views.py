@@ -240,7 +240,7 @@ class Views:
                 self._objects, caller, glob.bucket, deadline=self._clock.monotonic() + CALL_SECONDS
             )
             access.require(Action.LIST_BUCKET if listing else Action.GET_OBJECT, None if listing else glob.prefix)
-        except (PermissionDenied, NotFound):
+        except PermissionDenied, NotFound:
             return False
         return not every or access.allows_all(Action.GET_OBJECT, glob.prefix, exact=glob.rest is None)
 

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Any, TypeAlias
+from typing import Any
 
 from dwd.base.frozen import frozen
 from dwd.features.sql.core.catalogue import Table, View
 from dwd.features.sql.core.statements import Mode, Value
 from dwd.features.sql.guard.edits import Edit, original_index
 
-Node: TypeAlias = dict[str, Any]
+type Node = dict[str, Any]
 """A node of DuckDB's own syntax tree, as `json_serialize_sql` writes it. Fields that are empty are left out."""
 
 

@@ -35,7 +35,7 @@ def parse(text: str, position: Callable[[int], int]) -> Node:
     try:
         ((written,),) = _get_connection().execute(_SERIALIZE, [text]).fetchall()
         answer = json.loads(written)
-    except (RecursionError, duckdb.OutOfMemoryException):
+    except RecursionError, duckdb.OutOfMemoryException:
         raise Failure.TOO_COMPLEX.error("the query is nested too deeply") from None
     if answer.get("error"):
         raise _build_parse_error(answer, position)

@@ -6,7 +6,7 @@ import asyncio
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar, cast
+from typing import cast
 
 from dwd.base.units import KIB
 from dwd.features.sql.postgres.core import backend
@@ -19,8 +19,6 @@ PIECE_BYTES = 256 * KIB
 """The amount encrypted and written per event loop iteration."""
 STALL_SECONDS = 60.0
 """A client that reads nothing for this long is disconnected."""
-
-T = TypeVar("T")
 
 
 class Link(asyncio.Protocol):
@@ -94,7 +92,7 @@ class Link(asyncio.Protocol):
             raise ConnectionResetError
         self._transport = secured
 
-    async def wait_for_message(self, find: Callable[[], T | None]) -> T:
+    async def wait_for_message[T](self, find: Callable[[], T | None]) -> T:
         """Waits until `find` returns a message from the inbox. The connection limiter enforces the deadline."""
         while (message := find()) is None:
             await self.wait(None)

@@ -52,7 +52,7 @@ class Exchange:
         self._nonce = secrets.token_urlsafe(24)
         try:
             self.challenge: str = self._build_server((b"", b"")).get_server_first()
-        except (ScramException, ValueError):
+        except ScramException, ValueError:
             raise protocol_error("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:

@@ -226,7 +226,7 @@ class SessionHandler:
                 await asyncio.sleep(0)
 
 
-async def _stream_parts(answer: Answer) -> AsyncGenerator[Part, None]:
+async def _stream_parts(answer: Answer) -> AsyncGenerator[Part]:
     async with answer as parts:
         async for part in parts:
             if not isinstance(part, Progress):

@@ -24,7 +24,7 @@ PIECE_BYTES = MIB
 """The most bytes to encrypt and write in one event loop iteration. A single row can be far larger."""
 
 
-async def stream_result(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer, None]:
+async def stream_result(answer: Answer, exchange: Exchange, *, arrow: bool) -> AsyncGenerator[Buffer]:
     """Yields an empty chunk once the HTTP status can be sent, and then the body. Earlier errors are raised."""
     opening, begun = b"", False
     try:

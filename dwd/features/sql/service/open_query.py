@@ -35,7 +35,7 @@ class OpenQuery:
         self._stopped_by: DwError | None = None
         self._scope: asyncio.Timeout | None = None
 
-    async def parts(self) -> AsyncGenerator[Part, None]:
+    async def parts(self) -> AsyncGenerator[Part]:
         """Yields the parts to the API handler. Raises the error that ended the query."""
         while self._outcome is None:
             part, self._offered = self._offered, None

@@ -15,7 +15,6 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 import structlog
 
@@ -43,8 +42,6 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect
 from dwd.runtime.observability import sampling, tracing
 from dwd.runtime.tasks import Tasks
-
-T = TypeVar("T")
 
 ACTION = "sql:Query"
 LOOK_SECONDS = 1.0
@@ -112,9 +109,9 @@ class QueryService:
                 run.stop(Failure.CANCELLED.error("the client abandoned the query"))
                 await asyncio.wait({task})
 
-    async def stream_messages(
+    async def stream_messages[T](
         self, requester: Requester, statement: Statement, split: Callable[[Part], Iterable[T]]
-    ) -> AsyncGenerator[T, None]:
+    ) -> AsyncGenerator[T]:
         """Runs a query and yields its result as the messages that `split` produces.
 
         To free the rows that a slow client has not fetched, the node cancels the task that holds them. Use this method

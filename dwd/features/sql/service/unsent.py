@@ -55,7 +55,7 @@ class UnsentRows:
         self._held: list[_Held] = []
         """The unsent batches, oldest first."""
 
-    async def track_parts(self, query: OpenQuery) -> AsyncGenerator[Part, None]:
+    async def track_parts(self, query: OpenQuery) -> AsyncGenerator[Part]:
         """Yields the parts of a query. It stops the query with Busy if there is no room for a batch."""
         user = query.entry.user
         async with aclosing(query.parts()) as parts:

@@ -24,7 +24,7 @@ _ACTIONS = {
 }
 
 
-async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def bucket_rows(context: Context, access: ScanGuard, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     """Yields pages of bucket rows. Raises PermissionDenied if a bucket policy denies a requested column."""
     async with access.passing(Right.LIST_BUCKETS):
         buckets = await list_own_buckets(context, access.caller, deadline=context.clock.monotonic() + CALL_SECONDS)

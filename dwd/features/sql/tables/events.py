@@ -13,7 +13,7 @@ from dwd.features.sql.core.scans import Scan
 from dwd.meta.core.control.events.commands import EventRow, ListEvents
 
 
-async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], None]:
+async def event_rows(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row]]:
     since, until = scan.period()
     before, more = 0, since < until
     while more:

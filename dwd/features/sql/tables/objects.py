@@ -74,7 +74,7 @@ class ObjectScan:
         self._requests: list[Request] = []
         """The requests that authorized the current key range."""
 
-    async def iter_pages(self) -> AsyncGenerator[bytes, None]:
+    async def iter_pages(self) -> AsyncGenerator[bytes]:
         """Yields encoded pages. Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._list_buckets():
             cases = [case for case in self._scan.filter if ranges_contain(case.get("bucket", ALL), bucket)]

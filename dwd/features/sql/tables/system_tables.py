@@ -49,7 +49,7 @@ class SystemTables:
     def list_unreadable(self) -> list[str]:
         return [name for name, table in self._operator_tables.items() if not self._access.may_inspect(table.method)]
 
-    async def scan(self, request: bytes) -> AsyncGenerator[bytes, None]:
+    async def scan(self, request: bytes) -> AsyncGenerator[bytes]:
         scan = decode_scan(request, self.tables)
         objects = self._context.regions.objects
         if table := self._operator_tables.get(scan.table):
@@ -65,9 +65,7 @@ class SystemTables:
             async for page in pages:
                 yield page
 
-    async def _encode_pages(
-        self, batches: AsyncGenerator[Iterable[Row], None], scan: Scan
-    ) -> AsyncGenerator[bytes, None]:
+    async def _encode_pages(self, batches: AsyncGenerator[Iterable[Row]], scan: Scan) -> AsyncGenerator[bytes]:
         async with aclosing(batches):
             async for batch in batches:
                 rows = iter(batch)

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import TypeAlias
 
 from dwd.base.frozen import frozen
 
-BucketId: TypeAlias = tuple[str, int]
+type BucketId = tuple[str, int]
 """The name and the creation of a present or deleted bucket."""
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -39,7 +39,6 @@ from dwd.pb.admin.v1 import jobs_pb2, upgrades_pb2_grpc
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
 
 Context = grpc.aio.ServicerContext[Any, Any]
-A = TypeVar("A")
 
 
 class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
@@ -211,9 +210,9 @@ def _encode_node_upgrade(node_upgrade: NodeUpgrade) -> pb.UpgradePassage:
     )
 
 
-async def _read_fresh_or_cached(fresh: Awaitable[A], known: Callable[[], A]) -> tuple[A, bool]:
+async def _read_fresh_or_cached[A](fresh: Awaitable[A], known: Callable[[], A]) -> tuple[A, bool]:
     try:
         async with asyncio.timeout(LEADER_SECONDS):
             return await fresh, False
-    except (TimeoutError, Unavailable, DeadlineExceeded, Busy):
+    except TimeoutError, Unavailable, DeadlineExceeded, Busy:
         return known(), True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId
@@ -13,8 +13,6 @@ from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.jobs.ports import JobView
 from dwd.meta.store.dry_run import DryRunResult
-
-A = TypeVar("A")
 
 LONG_SECONDS = 600.0
 """The timeout for a group's dry run or row count, and for truncating one node's logs."""
@@ -47,7 +45,7 @@ class MigratingMeta(Protocol):
     @property
     def view(self) -> JobView: ...
 
-    async def read_group(self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
+    async def read_group[A](self, group: GroupId, query: Query[A], *, deadline: float) -> A: ...
 
     async def migrate(
         self, group: GroupId, command: SetVersion | MigrationCommand, *, active: int, deadline: float, fence: Fence

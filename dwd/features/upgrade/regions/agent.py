@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, NotFound
@@ -44,8 +44,6 @@ from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import RecordBackend, Records, retry_on_conflict
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
-
-A = TypeVar("A")
 
 OWN = "own"
 ASK_SECONDS = 15.0
@@ -83,11 +81,11 @@ class RegionAgent:
             AskClaimant: self._read_claimant,
         }
 
-    async def answer(self, asker: Region, request: Ask[A]) -> A:
+    async def answer[A](self, asker: Region, request: Ask[A]) -> A:
         """Handles a request from the region `asker`."""
         return cast("A", await self._handlers[type(request)](asker, request))
 
-    async def ask(self, region: Region, request: Ask[A]) -> A:
+    async def ask[A](self, region: Region, request: Ask[A]) -> A:
         """Sends a request to the agent of any region, including this one. Raises whatever `Links.ask` raises."""
         if region.number == self._get_own_region().number:
             return await self.answer(region, request)

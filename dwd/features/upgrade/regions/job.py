@@ -12,7 +12,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TypeVar, assert_never
+from typing import assert_never
 
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
@@ -53,8 +53,6 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.job_spec import describe_unreplicated, require_force
 from dwd.regions.failover.planned import CLOSE_BEHIND_MS
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask
-
-A = TypeVar("A")
 
 LOOK_SECONDS = 2.0
 LEAVE_SECONDS_MAX = 60
@@ -273,7 +271,7 @@ class _RolloutRun:
         region = matrix.federation.charter.region_by_name(name)
         return region, list_takeover_regions(matrix, region)
 
-    async def _send_with_retryable_refusal(self, name: str, request: Ask[A]) -> A:
+    async def _send_with_retryable_refusal[A](self, name: str, request: Ask[A]) -> A:
         """Sends a request to a region, and turns a failed pre-flight check into a retryable error.
 
         The job then keeps trying instead of failing, so an operator can fix the cause or cancel the job.
@@ -283,7 +281,7 @@ class _RolloutRun:
         except SafetyRefused as error:
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
-    async def _send_request(self, name: str, request: Ask[A]) -> A:
+    async def _send_request[A](self, name: str, request: Ask[A]) -> A:
         region = (await self._failover.read_config()).region_by_name(name)
         try:
             with label_region_errors(region):

@@ -69,7 +69,7 @@ def install(
             shutil.rmtree(unfinished / PROGRESS)
             report("syncing to disk")
             _sync_file_system(unfinished)
-        except (DwError, OSError):
+        except DwError, OSError:
             shutil.rmtree(unfinished, ignore_errors=True)
             raise
         unfinished.rename(slot.path)

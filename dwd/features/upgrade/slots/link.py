@@ -57,7 +57,7 @@ class ActiveLink:
             raise Corrupt("slot.bad_link", f"{self._link} does not point to a slot", hint=hint) from error
         try:
             activation = from_json(ActivationRecord, (self._directory / f"{release}.json").read_bytes())
-        except (OSError, Corrupt):
+        except OSError, Corrupt:
             return ActivationRecord(release=release)
         return activation if activation.release == release else ActivationRecord(release=release)
 

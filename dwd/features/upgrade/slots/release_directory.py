@@ -65,7 +65,7 @@ class Slot:
     def read_origin(self) -> Origin | None:
         try:
             return from_json(Origin, (self.path / ORIGIN).read_bytes())
-        except (OSError, Corrupt):
+        except OSError, Corrupt:
             return None
 
 

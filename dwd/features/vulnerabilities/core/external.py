@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import BaseModel, ConfigDict, StringConstraints, ValidationError
 
@@ -20,10 +20,7 @@ class ExternalModel(BaseModel):
     model_config = ConfigDict(frozen=True, defer_build=True)
 
 
-F = TypeVar("F", bound=ExternalModel)
-
-
-def parse_document(shape: type[F], document: object, what: str) -> F:
+def parse_document[F: ExternalModel](shape: type[F], document: object, what: str) -> F:
     """Validates JSON bytes or an already parsed document. Raises Corrupt advisories.malformed."""
     try:
         return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)

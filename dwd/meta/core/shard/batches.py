@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from dwd.base.limits import BLOCK_BYTES
 from dwd.meta.core.shard.commands import BATCH_MAX, INLINE_BLOCKS_MAX
 
-V = TypeVar("V")
 
-
-def split_into_batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
+def split_into_batches[V](versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
     """Splits the versions to delete into batches, so that no command has to release too many blocks.
 
     The number of blocks is estimated from each version's size, and capped at INLINE_BLOCKS_MAX. The blocks of a larger

@@ -335,7 +335,7 @@ def update_blocks(shard: Shard, command: UpdateBlocks, at: At) -> Receipt:
     for update in command.updates:
         try:
             _ = update_block(shard, update, at)
-        except (Conflict, InvalidArgument, NotFound):  # it validates before it writes
+        except Conflict, InvalidArgument, NotFound:  # it validates before it writes
             break
         applied += 1
     return Receipt(index=at.index, stamp=at.stamp, count=applied)

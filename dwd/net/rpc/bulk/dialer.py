@@ -170,7 +170,7 @@ class BulkDialer:
             port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
         except Busy as error:
             return self._log_fallback(node, Cause.PEER_LIMIT, error=error.message)
-        except (VersionRefused, struct.error):  # it lacks the method of this mode
+        except VersionRefused, struct.error:  # it lacks the method of this mode
             return self._log_fallback(node, Cause.MODE)
         try:
             async with asyncio.timeout(CONNECT_SECONDS):

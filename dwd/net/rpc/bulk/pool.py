@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
-from typing import Generic, TypeAlias
+from typing import Generic
 
 import grpc
 import structlog
@@ -41,7 +41,7 @@ TASKS_A_STREAM = 3
 SHARED = 0
 """Stands in for the device of a shared stream."""
 
-_Key: TypeAlias = tuple[NodeId, int, int]
+type _Key = tuple[NodeId, int, int]
 """The node, device and number of a direct stream."""
 
 _log = structlog.get_logger("dwd.rpc")

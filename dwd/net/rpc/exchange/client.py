@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeAlias, TypeVar
+from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -26,9 +26,9 @@ STALL_SECONDS = 10.0
 SWEEP_SECONDS_MIN = 0.01
 """The shortest interval between two checks of deadlines. An expired deadline may go unnoticed for this long."""
 
-Request: TypeAlias = Pending[Q, T, asyncio.Future[A]]
-Unanswered: TypeAlias = Callable[[Request[Q, T, A], DwError], DwError]
-Heard: TypeAlias = Callable[[Request[Q, T, A] | None], None]
+type Request[Q, T, A] = Pending[Q, T, asyncio.Future[A]]
+type Unanswered[Q, T, A] = Callable[[Request[Q, T, A], DwError], DwError]
+type Heard[Q, T, A] = Callable[[Request[Q, T, A] | None], None]
 
 
 class RpcClient(Generic[Q, A, T, Message]):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import grpc
 
@@ -30,7 +30,7 @@ A node opens many streams at once. Reporting them as unresponsive would start ro
 AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 
 
-class Links(Generic[AskerT]):
+class Links[AskerT: RpcClient[Any, Any, Any, Any]]:
     """A pool of streams, keyed by node and stream number. `make(node, channel)` creates each stream's client."""
 
     def __init__(

@@ -309,7 +309,7 @@ class Routes:
                 address = self._direct.address(node) if tunnel is None else tunnel.address
                 channel = await stack.enter_async_context(self.channels.once(address, node))
                 await _echo(channel, TEST_SECONDS, suspected=suspected)
-        except (DwError, OSError):
+        except DwError, OSError:
             return False
         return True
 

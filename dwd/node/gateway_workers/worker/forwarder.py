@@ -77,7 +77,7 @@ class Forwarder:
             return replace(reply, stream=answer)
         return replace(reply, body=b"".join([piece async for span in answer for piece in span]))
 
-    async def _stream_reply(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer], None]:
+    async def _stream_reply(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer]]:
         """Forwards the request, and yields the reply's encoded status and headers, followed by its body."""
         number = next(self._numbers)
         feeding: asyncio.Task[None] | None = None

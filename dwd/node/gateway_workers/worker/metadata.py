@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import NotFound, NotLeader
@@ -34,8 +33,6 @@ from dwd.raft.ports import Applied
 from dwd.raft.status import GroupStatus
 from dwd.runtime.observability import tracing
 from dwd.runtime.tasks import Tasks
-
-A = TypeVar("A")
 
 
 class DaemonPeer:
@@ -79,7 +76,7 @@ class DaemonPeer:
         answer = await self.call(Verb.PROPOSE, group, payload, deadline=deadline)
         return decode_outcome(answer[1:]), bool(answer[0])
 
-    async def answer(self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+    async def answer[A](self, _node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         """Runs the query through the daemon, and returns its result."""
         encoded = await self.call(Verb.ANSWER, group, codec.encode_question(query), deadline=deadline)
         result: A = codec.decode_answer(encoded)

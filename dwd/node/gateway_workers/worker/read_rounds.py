@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import TypeAlias
 
 from dwd.base import wire
 from dwd.base.clock import Clock
@@ -25,7 +24,7 @@ from dwd.runtime.tasks import Tasks
 
 SWEEP_SECONDS = 0.25
 
-_Reads: TypeAlias = list[tuple[float, asyncio.Future[LogIndex]]]
+type _Reads = list[tuple[float, asyncio.Future[LogIndex]]]
 """Waiting reads, each with its deadline."""
 
 

@@ -78,7 +78,7 @@ def decode_pass(encoded: bytes) -> Pass | None:
     """Decodes a stored cursor. Returns None if it is empty or unreadable, and the pass then starts over."""
     try:
         return Pass(**json.loads(encoded)) if encoded else None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
 
 

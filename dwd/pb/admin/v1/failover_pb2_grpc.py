@@ -5,7 +5,7 @@ import warnings
 
 from dwd.pb.admin.v1 import failover_pb2 as dwd_dot_admin_dot_v1_dot_failover__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -5,7 +5,7 @@ import warnings
 
 from dwd.pb.slots.v1 import slots_pb2 as dwd_dot_slots_dot_v1_dot_slots__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -145,7 +145,11 @@ def advance(state: Return, answers: Sequence[PeerAnswer], *, own: int, now_unix_
     state = replace(state, sources=sources, abandoned=tuple(sorted(lacking - {source.region for source in sources})))
     if state.phase is Phase.CATCHING_UP:
         return _catch_up(state, answers, own, now_unix_ms)
-    if state.phase is Phase.STANDING_IN and not state.is_brief and any(map(_should_step_back, sources, answers)):
+    if (
+        state.phase is Phase.STANDING_IN
+        and not state.is_brief
+        and any(map(_should_step_back, sources, answers, strict=False))
+    ):
         return replace(state, phase=Phase.CATCHING_UP, round_unix_ms=now_unix_ms, round_ms_max=0)
     return _take_clients(state)
 

@@ -58,7 +58,7 @@ async def find_key_users(context: Context, survey: Survey, deadline: float) -> K
                 await search(bucket)
         except InvariantViolation:
             raise
-        except (DwError, TimeoutError):
+        except DwError, TimeoutError:
             return  # it stays unsearched
 
     await for_each_concurrent(survey.stocks, attempt, at_once=AT_ONCE)

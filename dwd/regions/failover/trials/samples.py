@@ -188,7 +188,7 @@ async def read_tier_block(context: Context, block: OwnedBlock, shards: Iterable[
     """Reads like `read_stored_block`, but accepts that the block has been deleted from `shards` meanwhile."""
     try:
         await read_stored_block(context, block, deadline)
-    except (Corrupt, NotFound):
+    except Corrupt, NotFound:
         again = FindBlocks(blocks=(block.stored.block,))
         for group in shards:
             if (await context.meta.read_group(group, again, deadline=deadline)).blocks:

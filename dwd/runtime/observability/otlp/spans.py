@@ -92,5 +92,5 @@ def _decode_remote_spans(encoded: str, position: _SpanPosition, asked_ns: int, a
         packed = json.loads(encoded)
         transit_ns = max(0, answered_ns - asked_ns - int(packed[2]) * 1_000)
         return list(_unpack_span_tree(packed, replace(position, origin_ns=asked_ns + transit_ns // 2)))
-    except (ValueError, TypeError, LookupError, OverflowError, RecursionError):
+    except ValueError, TypeError, LookupError, OverflowError, RecursionError:
         return []

@@ -5,9 +5,6 @@ from __future__ import annotations
 import random  # noqa: TID251 - requests from seeds
 import re
 from collections.abc import Sequence
-from typing import TypeVar
-
-One = TypeVar("One")
 
 CHANGES_MAX = 4
 NUMBERS = (
@@ -45,10 +42,10 @@ class Garbler:
     def __init__(self, seed: int) -> None:
         self.dice = random.Random(seed)
 
-    def one_of(self, things: Sequence[One]) -> One:
+    def one_of[One](self, things: Sequence[One]) -> One:
         return self.dice.choice(things)
 
-    def some_of(self, things: Sequence[One], most: int) -> list[One]:
+    def some_of[One](self, things: Sequence[One], most: int) -> list[One]:
         return self.dice.sample(things, self.dice.randint(0, min(most, len(things))))
 
     def garbled(self, data: bytes) -> bytes:

@@ -135,7 +135,7 @@ class World:
             _ = self.asking.ask(
                 -1, size=MESSAGE_BYTES_MAX, answer_bytes=0, deadline=self.now + 1, now=self.now, tag="", waiter=caller
             )
-        except (InvalidArgument, Busy, Unavailable):
+        except InvalidArgument, Busy, Unavailable:
             assert (self.asking.queued, self.asking.waiting_count) == before
         else:
             raise AssertionError("a request that fits no message was taken")

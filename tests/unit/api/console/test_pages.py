@@ -289,7 +289,7 @@ def test_name_of_a_download_is_harmless(key: str, names: str) -> None:
 async def test_download_reads_one_chunk_ahead_and_stops_with_its_reader() -> None:
     read: list[str] = []
 
-    async def replies() -> AsyncGenerator[Any, None]:
+    async def replies() -> AsyncGenerator[Any]:
         try:
             yield admin_pb2.GetObjectReply(head=admin_pb2.Object(size=9))
             for _ in range(9):
@@ -305,7 +305,7 @@ async def test_download_reads_one_chunk_ahead_and_stops_with_its_reader() -> Non
 
 
 async def test_download_is_an_error_when_its_first_bytes_cannot_be_read() -> None:
-    async def replies() -> AsyncGenerator[Any, None]:
+    async def replies() -> AsyncGenerator[Any]:
         yield admin_pb2.GetObjectReply(head=admin_pb2.Object(size=9))
         raise Corrupt("blocks.unreadable", "too few fragments")
 

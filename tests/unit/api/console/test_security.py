@@ -202,7 +202,7 @@ async def test_bad_forms_are_refused(rig: Rig) -> None:
 
 @pytest.mark.parametrize("end", ["revoked", "signed out", "idle", "idle, revoked"])
 async def test_download_is_cut_when_its_right_ends(rig: Rig, monkeypatch: pytest.MonkeyPatch, end: str) -> None:
-    async def chunks() -> AsyncGenerator[bytes, None]:
+    async def chunks() -> AsyncGenerator[bytes]:
         yield b"a"
         await ended.wait()
         yield b"b"

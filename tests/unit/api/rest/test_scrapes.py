@@ -35,7 +35,7 @@ def renderings(monkeypatch: pytest.MonkeyPatch) -> list[None]:
     return made
 
 
-def stream(reply: Reply) -> AsyncGenerator[Buffer | list[Buffer], None]:
+def stream(reply: Reply) -> AsyncGenerator[Buffer | list[Buffer]]:
     assert reply.stream is not None
     return reply.stream
 

@@ -113,7 +113,7 @@ async def on_the_wire(reply: Reply, asked: bytes) -> bytes:
     return re.sub(rb"(Date|Server|x-amz-request-id): .*\r\n", b"", got).replace(b"\r\n", b"|")
 
 
-async def parts() -> AsyncGenerator[Buffer | list[Buffer], None]:
+async def parts() -> AsyncGenerator[Buffer | list[Buffer]]:
     yield [b"b", memoryview(b"c")]
     yield b""
     yield b"d"
@@ -166,7 +166,7 @@ class Download:
         self.spans.append(weakref.ref(span := array("B", bytes(size))))
         return [memoryview(span)[:-1], memoryview(span)[-1:]]
 
-    async def stream(self) -> AsyncGenerator[list[Buffer], None]:
+    async def stream(self) -> AsyncGenerator[list[Buffer]]:
         while left := self.size - self.record.bytes_out:
             yield self.make_span(min(left, self.pace.span_bytes or left))
 

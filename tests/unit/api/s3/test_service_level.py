@@ -47,7 +47,7 @@ def test_request_is_good_bad_or_not_valid(told: dict[str, Any], counted: list[tu
 
 
 async def test_answer_that_breaks_off_has_failed_though_its_status_was_200(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def pieces() -> AsyncGenerator[bytes, None]:
+    async def pieces() -> AsyncGenerator[bytes]:
         yield b"half"
         raise Unavailable("blocks.unreadable", "too few fragments")
 

@@ -282,7 +282,7 @@ async def test_nothing_wrong_is_read_when_bytes_of_the_index_flip(tmp_path: Path
             for n in range(40):
                 try:
                     assert bytes((await device.get(key(n), 0, 99)).content) == b"x%d" % n, at
-                except (NotFound, Corrupt, IndexDamaged, Unavailable):
+                except NotFound, Corrupt, IndexDamaged, Unavailable:
                     continue  # lost from the index: a scrub tells, or whoever wants it
             if device.state is DeviceState.REBUILDING:
                 await device.reopen()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId
 from dwd.base.policy import Policy
@@ -26,8 +26,6 @@ from dwd.meta.jobs.kinds import JobKind
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.support.fakes.job_cluster import JobCluster, JobNode
-
-T = TypeVar("T")
 
 BYTES = 1 << 20
 NOBODY = NodeId(0)
@@ -137,7 +135,7 @@ class WorldSurvey(Survey):
     async def _read_profile_usage(self, layout: Layout) -> tuple[Load, ...]:
         return (Load(profile=parse_profile(self.world.profile), data_bytes=8 * BYTES),)
 
-    async def aside(self, work: Callable[[], T]) -> T:
+    async def aside[T](self, work: Callable[[], T]) -> T:
         return work()
 
     def layout(self) -> Layout | None:

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import replace
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from dwd.base.admission import Admission
@@ -44,8 +44,6 @@ from dwd.node.blocks.control_topology import ControlTopology
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 from tests.support.fakes.virtual_time import run_mortally
-
-T = TypeVar("T")
 
 THREE_ZONES = ("z1", "z2", "z3", "z1", "z2", "z3")
 HAND_OVER_SECONDS = 0.25
@@ -205,7 +203,7 @@ class SiteSurvey(Survey):
     def list_buckets_by_policy(self) -> dict[Policy, list[str]]:
         return {policy: [bucket] for policy, bucket in self.site.policies.items()}
 
-    async def aside(self, work: Callable[[], T]) -> T:
+    async def aside[T](self, work: Callable[[], T]) -> T:
         return work()
 
     async def remaining(self, node: NodeId) -> Remaining:

@@ -54,7 +54,7 @@ async def show(port: int, ticket: bytes, source: str = "127.0.0.1") -> Checksumm
         )
         await lane.write(ticket)
         _ = await lane.read()
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         return None
     return Checksummed(lane)
 

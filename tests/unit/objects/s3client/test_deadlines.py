@@ -84,7 +84,7 @@ async def test_upload_ends_when_the_server_stops_reading() -> None:
         async def md5(self) -> bytes:
             return bytes(16)
 
-        async def chunks(self) -> AsyncGenerator[bytes, None]:
+        async def chunks(self) -> AsyncGenerator[bytes]:
             while True:
                 yield self.data
 
@@ -122,7 +122,7 @@ async def test_call_waits_when_a_long_transfer_holds_the_connection(monkeypatch:
         async def md5(self) -> bytes:
             return bytes.fromhex(md5(self.data))
 
-        async def chunks(self) -> AsyncGenerator[bytes, None]:
+        async def chunks(self) -> AsyncGenerator[bytes]:
             await skip(monkeypatch, 100)
             yield self.data
 

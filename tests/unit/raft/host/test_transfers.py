@@ -123,7 +123,7 @@ class Bench:
         target.write_bytes(self.sent)
         return self.meta
 
-    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem, None]:
+    async def fetch_snapshot(self, node: NodeId, request: SnapshotRequest) -> AsyncGenerator[SnapshotItem]:
         self.requests.append(request)
         if self.refused:
             raise self.refused.pop(0)

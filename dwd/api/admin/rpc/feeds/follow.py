@@ -26,7 +26,7 @@ LEVELS = ("", "debug", "info", "warning", "error")
 TEXT_CHARACTERS_MAX = 256
 
 
-async def follow_feed(context: AdminContext, request: pb.FeedRequest) -> AsyncGenerator[pb.FeedPage, None]:
+async def follow_feed(context: AdminContext, request: pb.FeedRequest) -> AsyncGenerator[pb.FeedPage]:
     """Yields a page for each node in each round, without end. Raises InvalidArgument, NotFound or Unavailable."""
     _check_request(request)
     cursors = dict(request.cursors)

@@ -100,8 +100,8 @@ async def run_client_stream(
 
 
 async def run_server_stream(
-    middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any, None]]
-) -> AsyncGenerator[Any, None]:
+    middleware: Middleware, request: Request, message: Message, behaviour: Callable[[Any], AsyncGenerator[Any]]
+) -> AsyncGenerator[Any]:
     """Runs a server-streaming method inside the middleware chain. Raises the same errors as `run_unary`.
 
     The middleware finishes and reports the request before the first reply is yielded.

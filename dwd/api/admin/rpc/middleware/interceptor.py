@@ -66,7 +66,7 @@ class GrpcInterceptor:
             request = await self._build_and_check_request(method, context)
             return await run(self._middleware, request, message, lambda payload: behaviour(payload, context))
 
-        async def handle_stream(message: Any, context: Any) -> AsyncGenerator[Any, None]:
+        async def handle_stream(message: Any, context: Any) -> AsyncGenerator[Any]:
             if is_forwarded(context):
                 source = behaviour(message, context)
             else:

@@ -60,7 +60,7 @@ def _read_request(query: Mapping[str, str]) -> pb.FeedRequest:
 
 async def _generate(
     context: AdminContext, exchange: Exchange, credential: Credential, request: pb.FeedRequest
-) -> AsyncGenerator[Buffer, None]:
+) -> AsyncGenerator[Buffer]:
     """Yields each round's requests, or a space that keeps the connection alive."""
     services, errors, entries = exchange.minio, dict[str, str](), list[dict[str, object]]()
     async with aclosing(follow_feed(context, request)) as pages:

@@ -41,7 +41,7 @@ class Answer:
         """Returns a member of the JSON object in the body, or None."""
         try:
             document = json.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
         return document.get(name) if isinstance(document, dict) else None
 
@@ -113,7 +113,7 @@ def _parse_retry_after(answer: Answer, now_unix_ms: int) -> float:
     except ValueError:
         try:
             date = parsedate_to_datetime(text)
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             return 0.0
         seconds = date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now_unix_ms / 1000
     return min(seconds, WAIT_SECONDS_MAX) if seconds > 0 else 0.0

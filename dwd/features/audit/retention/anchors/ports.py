@@ -56,7 +56,7 @@ class Anchor(Protocol):
         """Stores the root with the anchor. It is idempotent. Raises DwError."""
         ...
 
-    def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+    def held(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Yields the number and the digest of each root that the anchor holds. Raises DwError.
 
         The newest root is not enough, because someone who rewrote the log could also anchor its new root.

@@ -60,7 +60,7 @@ class RegionAnchor:
         if [local.digest for local in await self.reader.roots(held.number, 1)] != [held.digest]:
             raise _make_fork_error(held.number)
 
-    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def held(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Yields the number and digest of the newest root that the other region stores, if any."""
         if (held := await self._submit_roots(())).number:
             yield held.number, held.digest

@@ -101,7 +101,7 @@ class Anchors:
         if not await self._records.remove(name):
             raise NotFound("audit.no_such_anchor", f"anchor {name} not found", hint="see `dwctl audit status`")
 
-    async def list_anchored_roots(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def list_anchored_roots(self, kept: Kept[AnchorRow]) -> AsyncGenerator[tuple[int, bytes]]:
         """Yields the number and digest of each root that the anchor stores.
 
         Raises Corrupt if the anchor has lost the newest root that it accepted.

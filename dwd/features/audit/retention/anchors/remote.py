@@ -48,7 +48,7 @@ class RemoteAnchor:
         await bucket.put(key, GivenBody(root_line(root).encode()))
         await bucket.retain(key, self.locked_until())
 
-    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def held(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Yields the number and digest of each stored root, parsed from the object keys."""
         bucket, folder = await self._open()
         async with aclosing(bucket.iter_version_keys(folder)) as keys:

@@ -49,7 +49,7 @@ class TimestampAnchor:
         await asyncio.to_thread(_verify_timestamp, answer, root.digest, trusted, nonce)
         await self.archive.put((await self.archive.open()).value, self.folder + file_stem(root), "tsr", answer)
 
-    async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+    async def held(self) -> AsyncGenerator[tuple[int, bytes]]:
         """Verifies each archived timestamp, and yields the number and digest of its root."""
         trusted = _parse_certificates(self.authority)
         async with aclosing(self.archive.iter_objects(self.folder)) as entries:

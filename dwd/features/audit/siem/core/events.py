@@ -84,6 +84,6 @@ def json_object(answer: bytes) -> dict[str, Any]:
     """Parses a response as a JSON object, or returns an empty one if that fails."""
     try:
         document = json.loads(answer)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return document if isinstance(document, dict) else {}

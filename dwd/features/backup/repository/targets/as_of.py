@@ -18,7 +18,7 @@ import heapq
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import aclosing, suppress
 from datetime import datetime
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from dwd.base.errors import Conflict, Corrupt, InvalidArgument, VersionRefused
 from dwd.base.json_form import from_json
@@ -43,8 +43,6 @@ SMALL_BYTES_MAX = MIB
 _CATALOGUE = ("config/", "ended/", "holds/", "locks/", "manifests/", "stubs/")
 _CONTENT = ("archive/", "control/", "packs/", "pages/", "trees/")
 """The other folders serve only writers, and appear empty."""
-
-A = TypeVar("A")
 
 
 class FileVersion(NamedTuple):
@@ -231,7 +229,7 @@ class AsOfTarget:
                 return True
         return False
 
-    async def _iter_configs(self, rank: Callable[[FileVersion], str]) -> AsyncGenerator[FileVersion, None]:
+    async def _iter_configs(self, rank: Callable[[FileVersion], str]) -> AsyncGenerator[FileVersion]:
         """Yields the versions of all configurations by falling rank. It lists them again for each batch."""
         last = None
         while True:
@@ -248,7 +246,7 @@ class AsOfTarget:
                 return
             last = best[0]
 
-    async def _iter_histories(self, prefix: str, after: str = "") -> AsyncGenerator[_History, None]:
+    async def _iter_histories(self, prefix: str, after: str = "") -> AsyncGenerator[_History]:
         """Yields, by path, the files that had a version at this target's time."""
         path, versions, deleted_unix_ms = "", list[FileVersion](), 0
         async with aclosing(self.present.iter_versions(prefix, after=after)) as listing:
@@ -273,6 +271,6 @@ def _describe(version: FileVersion) -> StoredFile:
     return StoredFile(path=version.path, size=version.size, modified_unix_ms=version.unix_ms)
 
 
-async def _batch(items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
+async def _batch[A](items: AsyncIterator[A]) -> AsyncIterator[list[A]]:
     while batch := [item for _ in range(BATCH) if (item := await anext(items, None)) is not None]:
         yield batch

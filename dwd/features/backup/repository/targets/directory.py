@@ -17,7 +17,7 @@ import secrets
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.system_entries import SYSTEM_ENTRIES
@@ -35,8 +35,6 @@ STEP_BYTES = 1 * MIB
 FAST_STEP_SECONDS = 0.5
 NAMES_AT_ONCE = 50_000
 FILES_AT_ONCE = 500
-
-A = TypeVar("A")
 
 
 class DirectoryTarget:
@@ -129,7 +127,7 @@ class DirectoryTarget:
 
         return await self._call("listing", folder, describe)
 
-    async def _call(self, doing: str, path: str, work: Callable[[Path], A]) -> A:
+    async def _call[A](self, doing: str, path: str, work: Callable[[Path], A]) -> A:
         if path.startswith("/") or ".." in path.split("/"):
             raise InvalidArgument("repository.bad_path", f"{path[:200]!r} is outside the repository")
         file = self.root / path
@@ -143,7 +141,7 @@ class DirectoryTarget:
             failure.fields["file"] = path
             raise failure from error
 
-    def _run_while_mounted(self, work: Callable[[Path], A], file: Path) -> A:
+    def _run_while_mounted[A](self, work: Callable[[Path], A], file: Path) -> A:
         self._require_mounted()
         try:
             return work(file)

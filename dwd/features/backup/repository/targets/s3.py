@@ -193,7 +193,7 @@ class S3Target:
                 return "MinIO" in answer.headers.get("server", "") or b"<DisplayName>minio<" in answer.document
         return False
 
-    async def iter_versions(self, prefix: str, *, after: str = "") -> AsyncGenerator[ListedVersion, None]:
+    async def iter_versions(self, prefix: str, *, after: str = "") -> AsyncGenerator[ListedVersion]:
         """Yields the versions and delete markers of the paths that begin with `prefix`, with paths as their keys."""
         lister, start = HttpVersions(self._bucket), after and self._prefix + after
         async with aclosing(lister.pages(prefix=self._prefix + prefix, after=start, limit=_LISTED_AT_ONCE)) as pages:
@@ -306,7 +306,7 @@ class _Pieces:
         self.length = sum(map(len, pieces))
         self._pieces = pieces
 
-    async def chunks(self) -> AsyncGenerator[Buffer, None]:
+    async def chunks(self) -> AsyncGenerator[Buffer]:
         for piece in self._pieces:
             for offset in range(0, len(piece), CHUNK_BYTES):
                 yield memoryview(piece)[offset : offset + CHUNK_BYTES]

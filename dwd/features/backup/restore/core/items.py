@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import fast_dataclass
@@ -17,8 +16,6 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import SoughtVersion
 from dwd.objects.core.headers import decode_headers
-
-A = TypeVar("A")
 
 ROW_BYTES = 512
 PART_BYTES = 16
@@ -162,7 +159,9 @@ def look_alike(one: Content, other: Content) -> bool:
     return left == right
 
 
-def split_by_size(values: Iterable[A], size_of: Callable[[A], int], *, bytes_max: int, count_max: int) -> list[list[A]]:
+def split_by_size[A](
+    values: Iterable[A], size_of: Callable[[A], int], *, bytes_max: int, count_max: int
+) -> list[list[A]]:
     """Splits the values, in order, into groups within both limits. A value above `bytes_max` is a group of its own."""
     groups, size = list[list[A]](), 0
     for value in values:

@@ -194,7 +194,7 @@ def parse_at(text: str) -> Stamp | None:
         return None
     try:
         unix_ms = (datetime.fromisoformat(text) - _EPOCH) // timedelta(milliseconds=1)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise _invalid_argument(
             f"invalid time {text[:40]!r}: use `latest` or a time with a zone, like 2026-11-30T21:40:05Z"
         ) from None

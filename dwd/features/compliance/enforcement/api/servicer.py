@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from enum import StrEnum
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -45,7 +45,6 @@ from dwd.pb.admin.v1 import compliance_pb2 as pb
 from dwd.pb.admin.v1 import compliance_pb2_grpc
 
 Context = grpc.aio.ServicerContext[Any, Any]
-Word = TypeVar("Word", bound=StrEnum)
 
 
 class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
@@ -197,7 +196,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         )
 
 
-def _parse_enum(words: type[Word], text: str, what: str) -> Word:
+def _parse_enum[Word: StrEnum](words: type[Word], text: str, what: str) -> Word:
     return parse_choice(words, text, what, f"compliance.bad_{what}", unsaid={Purpose.EMERGENCY})
 
 

@@ -151,7 +151,7 @@ def _to_sample(record: Record) -> Sample:
 
 async def stream_evidence_package(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yields the evidence package as chunks of a zip file.
 
     If some evidence cannot be read, the stream ends before the signature, so a partial package is never signed. The
@@ -190,7 +190,7 @@ async def _generate_package_files(
             yield member_from_bytes(f"reports/{framework}.{form}", content)
 
 
-async def _stream_audit_export(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
+async def _stream_audit_export(context: FeatureContext, period: Period) -> AsyncGenerator[bytes]:
     query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
     async with aclosing(export(retention_context(context).history, query)) as pieces:
         async for piece in pieces:

@@ -52,7 +52,7 @@ async def _collect_check_history(context: FeatureContext, period: Period, path: 
         caveats.append(f"{framework}.json: {history.caveat or 'The states were compared with the audit log.'}\n")
         return history.spans
 
-    async def stream_notice() -> AsyncGenerator[bytes, None]:
+    async def stream_notice() -> AsyncGenerator[bytes]:
         yield "".join(caveats).encode()  # members are fetched in order, so the list is complete
 
     sample = Sample(unix_ms=0, text="see the exceptions and the gaps")
@@ -156,14 +156,14 @@ async def _collect_second_factors(context: FeatureContext, _: Period, path: str)
 
 
 def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:
-    async def stream_content() -> AsyncGenerator[bytes, None]:
+    async def stream_content() -> AsyncGenerator[bytes]:
         yield (await asyncio.to_thread(json.dumps, await fetch(), default=_to_json_value, indent=1)).encode()
 
     return Member(name=name, content=stream_content, samples=samples)
 
 
 def _build_scan_member(context: FeatureContext, path: str, *samples: Sample) -> Member:
-    async def stream_content() -> AsyncGenerator[bytes, None]:
+    async def stream_content() -> AsyncGenerator[bytes]:
         yield (await cluster_scans(context).collect_sbom_and_scans())[path.rpartition("/")[2]]
 
     return Member(name=path, content=stream_content, samples=samples)

@@ -34,7 +34,7 @@ def parse_copy_options(text: str) -> CopyOptions:
         given = _parse_options(deque(token for token in tokenize(text) if token.kind is not Kind.COMMENT))
         values = {name: option_values[0] for name, option_values in given.items()}
         form, header = CopyFormat(values.get("format", "text").lower()), BOOLEANS[values.get("header", "f").lower()]
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise _invalid_option_error("cannot parse the COPY options") from None
     if surplus := given.keys() - _ALLOWED[form] - (set() if header else {"header"}):
         raise _invalid_option_error(f"COPY format {form} does not support option {min(surplus)[:64]!r}")

@@ -14,7 +14,6 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from typing import TypeAlias
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -101,8 +100,8 @@ class Close:
     name: str
 
 
-Opening: TypeAlias = EncryptionRequest | CancelRequest | Startup
-Message: TypeAlias = Query | Parse | Bind | Describe | Execute | Close
+type Opening = EncryptionRequest | CancelRequest | Startup
+type Message = Query | Parse | Bind | Describe | Execute | Close
 
 QUERY, SYNC, FLUSH, TERMINATE, PASSWORD, FUNCTION_CALL = b"Q", b"S", b"H", b"X", b"p", b"F"
 

@@ -68,7 +68,7 @@ def decode_parameters(bind: Bind, oids: Sequence[int]) -> dict[str, Value]:
                 if binary
                 else _decode_text(decode_utf8(raw), kind, room)
             )
-        except (ValueError, KeyError, ArithmeticError, struct.error):
+        except ValueError, KeyError, ArithmeticError, struct.error:
             hint = "check the value; arrays must be one-dimensional"
             raise Failure.CONVERSION.error(f"${index + 1} is not a valid {kind.spelled}", hint=hint) from None
         room -= len(value) if isinstance(value, tuple) else 0

@@ -11,7 +11,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeAlias, TypeVar
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -60,8 +59,7 @@ class Stop:
     run: Run
 
 
-T = TypeVar("T")
-Steps: TypeAlias = Generator[bytes | Run | Stop, Part | None, T]
+type Steps[T] = Generator[bytes | Run | Stop, Part | None, T]
 """A generator of actions for the connection. Yielded bytes are sent to the client."""
 
 

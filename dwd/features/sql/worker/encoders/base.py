@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Protocol, TypeAlias, cast
+from typing import Any, Protocol, cast
 
 import duckdb
 import pyarrow as pa
@@ -11,8 +11,8 @@ import pyarrow.compute as pc
 from duckdb import DuckDBPyRelation, Expression, SQLExpression
 from duckdb.sqltypes import DuckDBPyType
 
-Encoded: TypeAlias = bytes | memoryview
-Values: TypeAlias = Any
+type Encoded = bytes | memoryview
+type Values = Any
 """An Arrow array.
 
 It is typed as Any, because the stubs of Arrow's compute functions reject a mix of arrays and constants.

@@ -78,7 +78,7 @@ def decompress_chunks(chunks: Iterable[bytes], compression: Compression, path: s
             head += step[: HEAD_BYTES - len(head)]
             try:
                 content += member.decompress(step)
-            except (zlib.error, zstandard.ZstdError):
+            except zlib.error, zstandard.ZstdError:
                 raise _invalid_file_error(path, f"is corrupt, or is not {compression.name} data") from None
             offset += len(step)
             if member.eof:

@@ -99,7 +99,7 @@ def _read_schema(source: Source, file: File) -> _Schema:
         footer = footer[: end.start()] + _NO_ROWS
     try:
         schema = _parse_footer(footer + len(footer).to_bytes(4, "little") + tail[-4:])
-    except (pa.ArrowException, OSError, ValueError):
+    except pa.ArrowException, OSError, ValueError:
         if len(source.files) == 1:
             return ()  # DuckDB may know a type that Arrow does not, and otherwise names the fault
         raise Failure.INVALID_FILE.error(f"{file.path} has no valid Parquet footer") from None

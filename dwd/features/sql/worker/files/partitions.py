@@ -60,6 +60,6 @@ def _infer_type(values: set[str]) -> str:
         try:
             if values and all(re.fullmatch(pattern, value, re.ASCII) and parse(value) for value in values):
                 return name
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             continue
     return "VARCHAR"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
-from typing import Any, TypeAlias
+from typing import Any
 
 from dwd.features.sql.core.answers import Column
 from dwd.features.sql.core.catalogue import Catalogue, Table, View
@@ -39,7 +39,7 @@ _CSTRING_OID, _ANYARRAY_OID, _FIRST_FUNCTION_OID = 2_275, 2_277, 10_000
 TYPE_FUNCTIONS = {"typinput": "in", "typoutput": "out", "typreceive": "recv", "typsend": "send"}
 """Maps each pg_type column that holds a function name to the suffix of that name."""
 
-Rows: TypeAlias = Iterator[dict[str, Any]]
+type Rows = Iterator[dict[str, Any]]
 
 
 class Contents:

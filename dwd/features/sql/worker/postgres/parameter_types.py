@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TypeAlias
 
 from dwd.features.sql.core.statements import Dialect, Mode
 from dwd.features.sql.guard.checked import Checked, Node
@@ -29,8 +28,8 @@ _OWN_CASTS = frozenset({"oid", "jsonb"})
 _FLOAT = re.compile(rb"float\b", re.IGNORECASE)
 """Matches the type name `float`, which means double precision in PostgreSQL."""
 
-_Position: TypeAlias = Callable[[int], int]
-_Hint: TypeAlias = tuple[Node, Node | PgType, bool]
+type _Position = Callable[[int], int]
+type _Hint = tuple[Node, Node | PgType, bool]
 """Evidence for a parameter's type, as a tuple of three items.
 
 The first is a node that may be a parameter. The second is a type, or an expression that has that type. The third is

@@ -53,7 +53,10 @@ class PostgresEncoder:
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = expand_formats(self._binary, len(self._kinds))
         columns = zip(
-            map(_nested_to_json, columns_of(relation), relation.types), self._types, self._binary, strict=True
+            map(_nested_to_json, columns_of(relation), relation.types, strict=False),
+            self._types,
+            self._binary,
+            strict=True,
         )
         return relation.project(
             *(_prepare_column(column, str(kind), binary=binary) for column, kind, binary in columns)

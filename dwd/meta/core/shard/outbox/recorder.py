@@ -160,7 +160,7 @@ def list_header_events(
     """
     try:
         old, new = decode_header_parts(before).more, decode_header_parts(after).more
-    except (Corrupt, VersionRefused):
+    except Corrupt, VersionRefused:
         return []
     events = []
     if origin is not None and origin.action in _TAGGING:

@@ -15,17 +15,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.core.outbox import Outbox
-
-Q = TypeVar("Q")
-T = TypeVar("T")
-W = TypeVar("W", bound="Waiter")
 
 NEVER = float("inf")
 
@@ -62,7 +58,7 @@ class ClientLimits:
 
 
 @dataclass(slots=True, eq=False)
-class Pending(Generic[Q, T, W]):
+class Pending[Q, T, W: "Waiter"]:
     """A request that awaits its response. `tag` is the caller's context for reporting a failure."""
 
     correlation: int
@@ -87,7 +83,7 @@ class State(Enum):
     BROKEN = "broken"
 
 
-class ClientCore(Generic[Q, T, W]):
+class ClientCore[Q, T, W: "Waiter"]:
     """The client's state of one stream, without I/O. Times are seconds on a monotonic clock."""
 
     def __init__(self, limits: ClientLimits) -> None:

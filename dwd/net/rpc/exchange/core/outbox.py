@@ -9,9 +9,6 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from typing import Generic, TypeVar
-
-E = TypeVar("E")
 
 PURPOSES = 3
 """The number of priorities. They range from 0, the most urgent, to PURPOSES - 1."""
@@ -19,7 +16,7 @@ PASSED_OVER_MAX = 8
 """The number of higher-priority messages that may be sent ahead of a waiting message."""
 
 
-class Outbox(Generic[E]):
+class Outbox[E]:
     """Holds at most `entries_max` entries and `bytes_max` bytes. An empty outbox accepts an entry of any size."""
 
     def __init__(self, *, entries_max: int, bytes_max: int) -> None:

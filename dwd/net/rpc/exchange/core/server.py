@@ -18,15 +18,11 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum
-from typing import Generic, TypeVar
 
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 from dwd.base.limits import CHUNK_BYTES, MESSAGE_BYTES_MAX
 from dwd.base.units import MIB
-
-R = TypeVar("R")
-A = TypeVar("A")
 
 
 @frozen
@@ -49,7 +45,7 @@ class ServerLimits:
 
 
 @dataclass(slots=True, eq=False)
-class Call(Generic[R]):
+class Call[R]:
     """A request of the peer. `answer_bytes` are reserved for its response."""
 
     correlation: int
@@ -66,7 +62,7 @@ class State(Enum):
     ENDED = "ended"
 
 
-class ServerCore(Generic[R, A]):
+class ServerCore[R, A]:
     """The server's state of one stream, without I/O."""
 
     def __init__(self, limits: ServerLimits) -> None:

@@ -89,7 +89,7 @@ async def test_bombs_are_not_unpacked() -> None:
 async def test_large_member_is_sent_while_it_is_read_and_a_failure_leaves_no_package() -> None:
     read, sent = 0, b""
 
-    async def content() -> AsyncGenerator[bytes, None]:
+    async def content() -> AsyncGenerator[bytes]:
         nonlocal read
         for number in range(16):
             assert read - len(sent) <= 3 * PIECE_BYTES

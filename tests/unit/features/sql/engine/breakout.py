@@ -53,7 +53,7 @@ STATEMENTS = (
 def works(attempt: Callable[[], object]) -> bool:
     try:
         attempt()
-    except (OSError, duckdb.Error):
+    except OSError, duckdb.Error:
         return False
     return True
 

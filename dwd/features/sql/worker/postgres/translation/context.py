@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from functools import cached_property
-from typing import LiteralString, TypeAlias
+from typing import LiteralString
 
 import duckdb
 
@@ -23,7 +23,7 @@ from dwd.features.sql.worker.syntax.expressions import constant, fill, literal_o
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
 from dwd.features.sql.worker.syntax.scopes import Place, Scope, alias_of, group_keys, tables_of
 
-Rules: TypeAlias = Mapping[str, Callable[..., Node | None]]
+type Rules = Mapping[str, Callable[..., Node | None]]
 """Translation rules for function calls, keyed by signatures such as "round trunc(int|decimal, _)".
 
 The first rule whose signature matches is applied. A signature lists function names, and then the type category of each

@@ -53,7 +53,7 @@ def translate_literal(context: Context, node: Node) -> Node | None:
         try:
             text = _STRING_ESCAPE.sub(_unescape, written[2:-1])
             return constant(text.encode("utf-16", "surrogatepass").decode("utf-16"))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise _invalid_literal_error("string", written) from None
     return None
 
@@ -102,7 +102,7 @@ def parse_literal(context: Context, text: str, target: str, origin: Node) -> Nod
             document = json.loads(text, parse_float=Decimal, parse_int=Decimal, parse_constant=int)
             return as_kind(kind, cast(context.make_string(_format_jsonb(document), origin), "JSON"))
         plain = _normalize(text, kind)
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         raise _invalid_literal_error(kind, text) from None
     value = cast(context.make_string(plain, origin), _choose_decimal_type([plain]) if kind == "decimal" else target)
     return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
