@@ -177,7 +177,7 @@ def show_spread(small: Bucket, large: Bucket, against: Path | None) -> bool:
         ]
     seconds = [run.seconds for run in ours]
     rows += [
-        ("projected over actual time: first plan", *map(judge_projection, nominal, seconds, strict=False)),
+        ("projected over actual time: first plan", *map(judge_projection, nominal, seconds, strict=True)),
         ("  plan after the restore of the small objects", "", judge_projection(after_small, seconds[1])),
         (
             f"  drill of a {SAMPLE} sample, both buckets",

@@ -42,7 +42,7 @@ class ReplicatedMinIO(Peer):
 
     def up(self) -> None:
         folders = [self.folder / f"certs-{host.name}" for host in self._hosts]
-        certificates = map(minio.write_certificates, folders, (host.address for host in self._hosts), strict=False)
+        certificates = map(minio.write_certificates, folders, (host.address for host in self._hosts), strict=True)
         trusted = "".join(certificate.read_text() for certificate in certificates)
         (bundle := self.folder / "trusted.crt").write_text(trusted)
         environment = {**minio.ENVIRONMENT, "SSL_CERT_FILE": str(bundle), "MC_UPDATE": "off"}

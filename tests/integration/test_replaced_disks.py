@@ -61,7 +61,7 @@ class Server:
     def kill_under_writes(self, process: subprocess.Popen, prefix: str) -> None:
         keys = [f"{prefix}/{name}" for name in SIZES]
         with ThreadPoolExecutor() as pool:
-            writers = list(map(pool.submit, [self._write_until_killed] * len(keys), keys, SIZES.values(), strict=False))
+            writers = list(map(pool.submit, [self._write_until_killed] * len(keys), keys, SIZES.values(), strict=True))
             try:
                 until("all sizes are written", lambda: all(f"{key}/4" in self.objects for key in keys), seconds=120)
             finally:

@@ -188,9 +188,9 @@ class Evaluation:
         if read is Read.QUANTILE or SUM in parts:
             return parts
         if read is Read.RATE:
-            values = array("d", map(_divide, parts[COUNT], (end - begin for begin, end in self.windows), strict=False))
+            values = array("d", map(_divide, parts[COUNT], (end - begin for begin, end in self.windows), strict=True))
         elif read is Read.MEAN:
-            values = array("d", map(_divide, parts[MEAN], parts[COUNT], strict=False))
+            values = array("d", map(_divide, parts[MEAN], parts[COUNT], strict=True))
         else:
             values = parts[COUNT if read is Read.INCREASE else MEAN]
         if self.query.combine is Combine.MEAN:
@@ -276,7 +276,7 @@ def _build_series(query: Query, group: Labels, parts: Parts) -> Series:
         bounds, columns = [bucket_bounds(name) for name in names], [parts[name] for name in names]
         values = (_estimate_quantile(query.quantile, bounds, counts) for counts in zip(*columns, strict=True))
     else:
-        values = parts[MEAN] if MEAN in parts else map(_divide, parts[SUM], parts[COUNT], strict=False)
+        values = parts[MEAN] if MEAN in parts else map(_divide, parts[SUM], parts[COUNT], strict=True)
     return Series(labels=dict(group), values=tuple(value if math.isfinite(value) else None for value in values))
 
 

@@ -141,8 +141,8 @@ def _convert_sums_to_means(parts: Parts) -> None:
         parts[MEAN] = parts.pop(MIN)
         del parts[MAX]
     else:
-        means = _round_to_float32(array("d", map(operator.truediv, parts[MEAN], counts, strict=False)))
-        parts[MEAN] = array("d", map(min, map(max, means, parts[MIN], strict=False), parts[MAX], strict=False))
+        means = _round_to_float32(array("d", map(operator.truediv, parts[MEAN], counts, strict=True)))
+        parts[MEAN] = array("d", map(min, map(max, means, parts[MIN], strict=True), parts[MAX], strict=True))
 
 
 def _round_to_float32(column: Column) -> Column:

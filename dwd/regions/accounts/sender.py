@@ -131,7 +131,7 @@ class AccountSender:
             raise PermissionDenied("federation.witness", "users, keys and buckets are not replicated to a witness")
         query = ListAccounts(after=ask.after, revoked=ask.revoked)
         page = await self._meta.read(query, deadline=self._clock.monotonic() + ASK_SECONDS)
-        offered = tuple(map(self._build_offer, page.accounts, page.boxes, strict=False))
+        offered = tuple(map(self._build_offer, page.accounts, page.boxes, strict=True))
         return AccountsPage(accounts=offered, until=page.until, more=page.more)
 
     async def _compare_digests(self, region: Region, follower: _Follower) -> None:

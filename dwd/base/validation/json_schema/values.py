@@ -14,7 +14,7 @@ def is_json_equal(one: Json, other: Json) -> bool:
     if isinstance(one, bool) or isinstance(other, bool):
         return one is other
     if isinstance(one, list) and isinstance(other, list):
-        return len(one) == len(other) and all(map(is_json_equal, one, other, strict=False))
+        return len(one) == len(other) and all(map(is_json_equal, one, other, strict=True))
     if isinstance(one, dict) and isinstance(other, dict):
         return one.keys() == other.keys() and all(is_json_equal(value, other[name]) for name, value in one.items())
     return one == other

@@ -94,7 +94,7 @@ class VolumeSearch:
             if isinstance(batch, Gap):
                 self._found = not (last and batch.offset >= self._end.offset)  # that batch is being written
                 return True
-            self._found = any(map(self._is_purgeable_fragment, batch.head.frames, batch.payloads, strict=False))
+            self._found = any(map(self._is_purgeable_fragment, batch.head.frames, batch.payloads, strict=True))
             if self._found or (last and batch.head.end >= self._end.offset):
                 return True
             if (size := size + sum(map(len, batch.payloads))) >= SEARCH_BYTES:

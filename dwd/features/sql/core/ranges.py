@@ -67,7 +67,7 @@ def merge_ranges(ranges: Iterable[Range]) -> Ranges:
 
 def complement(ranges: Ranges) -> Ranges:
     return merge_ranges(
-        map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST), strict=False)
+        map(Range, (b"", *(span.end for span in ranges)), (*(span.first for span in ranges), LAST), strict=True)
     )
 
 

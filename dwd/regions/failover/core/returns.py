@@ -148,7 +148,7 @@ def advance(state: Return, answers: Sequence[PeerAnswer], *, own: int, now_unix_
     if (
         state.phase is Phase.STANDING_IN
         and not state.is_brief
-        and any(map(_should_step_back, sources, answers, strict=False))
+        and any(map(_should_step_back, sources, answers, strict=True))
     ):
         return replace(state, phase=Phase.CATCHING_UP, round_unix_ms=now_unix_ms, round_ms_max=0)
     return _take_clients(state)

@@ -37,7 +37,7 @@ class ArrowEncoder:
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         """Casts the columns to types that every Arrow reader supports."""
         self._names = relation.columns
-        self._selected = relation.project(*map(_cast_losslessly, columns_of(relation), relation.types, strict=False))
+        self._selected = relation.project(*map(_cast_losslessly, columns_of(relation), relation.types, strict=True))
         return self._selected
 
     def encode(self, batch: pa.RecordBatch) -> bytes:

@@ -38,7 +38,7 @@ class JsonEncoder:
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
         """Converts each column to text or JSON, ready for `encode`."""
         self._texts = [kind.id in _TEXTS for kind in relation.types]
-        return relation.project(*map(_as_json, columns_of(relation), relation.types, strict=False))
+        return relation.project(*map(_as_json, columns_of(relation), relation.types, strict=True))
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         pieces: list[Values] = []

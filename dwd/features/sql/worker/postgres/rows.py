@@ -53,7 +53,7 @@ class PostgresEncoder:
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = expand_formats(self._binary, len(self._kinds))
         columns = zip(
-            map(_nested_to_json, columns_of(relation), relation.types, strict=False),
+            map(_nested_to_json, columns_of(relation), relation.types, strict=True),
             self._types,
             self._binary,
             strict=True,
