@@ -7,11 +7,8 @@ loop, and `run_to_completion` runs it synchronously.
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable
-from typing import TypeVar
 
-Result = TypeVar("Result")
-Work = Generator[None, None, Result]
-Item = TypeVar("Item")
+type Work[Result] = Generator[None, None, Result]
 
 
 def run_to_completion[Result](work: Generator[None, None, Result]) -> Result:

@@ -3,10 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from typing import TypeVar
-
-A = TypeVar("A")
-K = TypeVar("K", bound=Hashable)
 
 CACHED_MAX = 10_000
 """The most entries in each cache. A full cache is cleared."""
@@ -31,7 +27,7 @@ class VersionedCache[A]:
         return value
 
 
-class PreparedCache(dict[K, A]):
+class PreparedCache[K: Hashable, A](dict[K, A]):
     """A bounded cache that computes a missing value on lookup. `ControlView.prepare` creates and invalidates it.
 
     It is told of changes instead of comparing versions, so a hit is a plain dictionary lookup. Errors are not cached.

@@ -17,7 +17,7 @@ from dwd.base.notifications import KIND, RequestOrigin
 from dwd.base.policy import Policy
 from dwd.base.regions import RegionState
 from dwd.base.versions import LATEST, UNLOCKED, Lock
-from dwd.base.work import Item, collect
+from dwd.base.work import collect
 from dwd.blocks.pins.registry import PinRegistry
 from dwd.blocks.placement.goals import GOAL, with_goal
 from dwd.blocks.placement.policies import class_policy
@@ -317,7 +317,7 @@ def format_version_id(version: int, headers: bytes, modified: int) -> str:
     return version_name(version) if origin is None else origin.version
 
 
-async def collect_yielding(made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
+async def collect_yielding[Item](made: Iterable[Item], piece: int = ROWS_A_PIECE) -> tuple[Item, ...]:
     """Collects the items, yielding to the event loop after every `piece` of them."""
     return tuple(await run_in_steps(collect(made, piece)))
 

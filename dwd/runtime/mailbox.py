@@ -9,22 +9,19 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
-T = TypeVar("T")
-T_contra = TypeVar("T_contra", contravariant=True)
-
-Turn = Callable[[T, Callable[[], T]], bool]
+type Turn[T] = Callable[[T, Callable[[], T]], bool]
 """The function that a worker calls to process one batch, as `turn(first, more)`. It returns False to stop the worker.
 
 `first` is the first item. Each call of `more` returns another item, or raises `queue.Empty` when nothing is queued.
 """
 
 
-class Mailbox(Protocol[T_contra]):
+class Mailbox[T](Protocol):
     """The queue of a running worker."""
 
-    def put(self, item: T_contra) -> None:
+    def put(self, item: T) -> None:
         """Queues the item without blocking."""
         ...
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
-from typing import TypeVar
 
 from dwd.base.choices import match_spelling
 from dwd.base.daily_window import DailyWindow, format_daily_window, parse_daily_window
@@ -15,8 +14,6 @@ from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.quantities import convert_to_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_seconds
-
-T = TypeVar("T")
 
 
 class Kind[T](ABC):
@@ -144,7 +141,7 @@ class TimeOfDay(Kind[DailyWindow]):
 
 
 @frozen(kw_only=False)
-class OneOf(Kind[T]):
+class OneOf[T](Kind[T]):
     """One of a few words, each of which stands for a value."""
 
     words: Mapping[str, T]
@@ -166,7 +163,7 @@ class OneOf(Kind[T]):
 
 
 @frozen(kw_only=False)
-class OrWord(Kind[T | None]):
+class OrWord[T](Kind[T | None]):
     """A value of another kind, or one word such as "auto", which is read as None."""
 
     kind: Kind[T]

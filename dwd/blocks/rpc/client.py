@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
@@ -62,7 +62,6 @@ EXCHANGE = f"/{wire.SERVICE}/Exchange"
 LANE = f"/{wire.SERVICE}/Lane"
 
 type Stream = RpcClient[Pieces, memoryview, None, Buffer]
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -283,7 +282,7 @@ class _Traced(NamedTuple):
             self.span.attach_remote_spans(on_device, node=self.node)
 
 
-class _Answer(asyncio.Future[T]):
+class _Answer[T](asyncio.Future[T]):
     """A future for the decoded response. It releases the memory lease when the request ends."""
 
     def __init__(

@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 
-AnswerT_co = TypeVar("AnswerT_co", covariant=True)
-
 
 @frozen
-class Query[AnswerT_co]:
+class Query[Answer]:
     """A query of one group's database, answered from a single read transaction."""
 
 
 @frozen
-class ShardQuery(Query[AnswerT_co]):
+class ShardQuery[Answer](Query[Answer]):
     """A query that only a shard answers."""
 
 
 @frozen
-class StaleQuery(Query[AnswerT_co]):
+class StaleQuery[Answer](Query[Answer]):
     """A query that may return stale data.
 
     Any replica answers it locally once it has applied the log up to `index_min`. That needs no Raft messages, so an

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Collection, Sequence
 from contextlib import aclosing
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
@@ -24,16 +24,13 @@ class HasKey(Protocol):
     def key(self) -> str: ...
 
 
-V_co = TypeVar("V_co", bound=HasKey, covariant=True)
-
-
-class VersionLister(Protocol[V_co]):
+class VersionLister[V: HasKey](Protocol):
     @property
     def is_ordered(self) -> bool:
         """Whether the listing is guaranteed to be sorted by the keys' UTF-8 bytes."""
         ...
 
-    def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V_co]]:
+    def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[V]]:
         """Yields the versions and delete markers of the keys that follow `after`."""
         ...
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from typing import Any
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable, VersionRefused
@@ -21,7 +22,7 @@ from dwd.meta.core.versions import OLDEST_SERVED
 from dwd.regions.failover.messages import ActiveVersion, AskActiveVersion, Probe
 from dwd.regions.membership.admission import FENCED
 from dwd.regions.membership.messages import Ballot, Greeting
-from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Links, R
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Links
 from dwd.runtime.concurrency import map_concurrent
 
 OUTDATED = "federation.region_outdated"
@@ -50,12 +51,12 @@ class VersionedLinks:
         self._answers: dict[RegionId, _Answer] = {}
         self._silent_until: dict[RegionId, float] = {}
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         if not isinstance(request, _ALWAYS_ALLOWED) and await self.is_outdated(region, deadline):
             raise _make_outdated_error(region)
         return await self._links.ask(region, request, deadline=deadline)
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def check_and_handle(asker: Region, request: R) -> object:
             await self._check_caller(asker)
             return await handler(asker, request)

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from enum import IntEnum
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from dwd.base.frozen import frozen
 from dwd.base.regions import Region
-
-A = TypeVar("A")
 
 UNKNOWN_METHOD = "rpc.unknown_method"
 """The error code returned when no node of a region supports the request type."""
@@ -26,7 +24,7 @@ class Audience(IntEnum):
 
 
 @frozen
-class Ask[AnswerT_co]:
+class Ask[Answer]:
     """The base class of idempotent requests to another region. The type parameter is the type of the reply.
 
     Each request class and reply class needs a protobuf message with the same name and fields (`dwd.meta.codec`).
@@ -43,9 +41,6 @@ class Ask[AnswerT_co]:
     """
     node_errors: ClassVar[tuple[str, ...]] = ()
     """The error codes that may be specific to one node. They cause a retry on the region's next node."""
-
-
-R = TypeVar("R", bound=Ask[Any])
 
 
 class Links(Protocol):

@@ -26,7 +26,7 @@ from dwd.meta.core.shard.replication.anti_entropy import leaf_sort_key
 from dwd.meta.core.shard.replication.filters import version_sort_key
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting, TreeNode
 from dwd.meta.core.shard.replication.rows import Slot
-from dwd.regions.membership.ports import A, Ask, Links
+from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.messages import UNREADABLE
 from dwd.regions.replication.object_replicator import ASK_SECONDS
 from dwd.regions.replication.tree import CompareRoot, SendAgain, TellLeaves, TellSightings, Trees, root_of
@@ -214,7 +214,7 @@ class Comparison:
                 )
                 _RESENT_VERSIONS.add(len(slots), region=self.found.region.name)
 
-    async def _send_request(self, request: Ask[A]) -> A:
+    async def _send_request[A](self, request: Ask[A]) -> A:
         return await self.links.ask(self.found.region, request, deadline=self.clock.monotonic() + ASK_SECONDS)
 
 

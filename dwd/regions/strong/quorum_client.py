@@ -16,7 +16,7 @@ from dwd.base.strong_buckets import Pact
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.strong.commands import GetPactMarks, MarkPact
 from dwd.meta.core.shard.strong.rows import PactMark, PactMarks
-from dwd.regions.membership.ports import A, Ask, Links, R
+from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.strong.core import bucket_config
 from dwd.runtime.concurrency import first_error
 
@@ -42,7 +42,7 @@ class QuorumClient:
         self._answered_at: dict[int, float] = {}
         """The last time at which each region was among the first to answer."""
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         """Registers the handler for a request type, for both remote and local requests."""
         self._handlers[kind] = handler
         self._links.serve(kind, handler)
@@ -58,7 +58,7 @@ class QuorumClient:
         """Returns the deadline for one request to a region or a shard."""
         return self._clock.monotonic() + ASK_SECONDS
 
-    async def ask(self, request: Ask[A], region: Region) -> A:
+    async def ask[A](self, request: Ask[A], region: Region) -> A:
         """Returns the region's answer. Raises as `Links.ask` does."""
         if region.number != self.federation().own.number:
             return await self._links.ask(region, request, deadline=self.new_deadline())
@@ -104,7 +104,7 @@ class QuorumClient:
         if not await self.has_initial_data(pact):
             raise Unavailable("geo.relearning", UNFOUNDED, hint="use another region; see `dwctl geo consistency`")
 
-    async def ask_majority(self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
+    async def ask_majority[A](self, pact: Pact, request: Ask[A], *, deadline: float) -> list[A]:
         """Sends the request to all voters, and returns the answers as soon as a majority has replied.
 
         The request is repeated if a voter began to recover lost votes in the meantime, because that voter may have
@@ -118,7 +118,7 @@ class QuorumClient:
             if after == before:
                 return answers
 
-    async def _collect_majority(self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
+    async def _collect_majority[A](self, pact: Pact, request: Ask[A], deadline: float) -> list[A]:
         charter = self.federation().charter
         needed, voters = bucket_config.quorum(charter, pact), bucket_config.voters(charter, pact)
         answers, why = await self.run_until_quorum(needed, voters, partial(self.ask, request), deadline=deadline)
@@ -136,7 +136,7 @@ class QuorumClient:
             )
         return answers
 
-    async def run_until_quorum(
+    async def run_until_quorum[A](
         self,
         needed: int,
         regions: Sequence[Region],

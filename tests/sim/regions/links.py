@@ -13,7 +13,7 @@ from dwd.base.errors import DwError, InvariantViolation, Unavailable
 from dwd.base.regions import Federation, Region
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
 from dwd.regions.membership.admission import require_admitted
-from dwd.regions.membership.ports import A, Ask, R
+from dwd.regions.membership.ports import Ask
 from dwd.regions.replication.messages import Offer, OfferPiece
 from tests.sim.regions.report import Report
 from tests.support.fakes.virtual_time import SeededRng
@@ -62,10 +62,10 @@ class SimLinks:
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[object]]] = {}
         wan.ends[name] = self
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         self._handlers[kind] = handler
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         wan, loop, here = self._wan, asyncio.get_running_loop(), self._federation()
         assert here is not None
         answers: asyncio.Queue[bytes | DwError] = asyncio.Queue()

@@ -11,7 +11,7 @@ from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.regions import Federation, Region
 from dwd.meta.codec import decode_value, encode_value, reply_type_of
 from dwd.regions.membership.admission import require_admitted
-from dwd.regions.membership.ports import A, Ask, R
+from dwd.regions.membership.ports import Ask
 
 
 class Wires:
@@ -40,10 +40,10 @@ class MemoryLinks:
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[object]]] = {}
         wires.ends[name] = self
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         self._handlers[kind] = handler
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         await asyncio.sleep(0)
         end, kind = self._wires.ends[region.name], type(request)
         here, there = self._federation(), end._federation()

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 from abc import abstractmethod
 from collections.abc import Container, Iterable
-from typing import TypeVar
 
 from pydantic import Field
 
@@ -29,7 +28,6 @@ from dwd.objects.iam.issuer import SECONDS_DEFAULT
 from dwd.objects.iam.trust_policy import parse_trust, read_issuers
 from dwd.runtime.turns import run_in_steps
 
-E = TypeVar("E", bound=Entry)
 ENTRIES_A_TURN = 64
 _SECTIONS = {Entity.POLICY: "policies", Entity.GROUP: "groups", Entity.ROLE: "roles", Entity.USER: "users"}
 
@@ -73,7 +71,7 @@ class RoleEntry(Entry):
     """It is only checked. It must say the same as `any_user`, `provider`, `claims` and the users' `roles`."""
 
 
-class EntityHandler(Handler[E]):
+class EntityHandler[E: Entry](Handler[E]):
     """Reads and removes the IAM entities of one kind."""
 
     entity: Entity

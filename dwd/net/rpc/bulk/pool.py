@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
-from typing import Generic
+from typing import Any
 
 import grpc
 import structlog
@@ -29,7 +29,8 @@ from dwd.net.rpc.bulk.fallbacks import Cause, count_fallback
 from dwd.net.rpc.bulk.tickets import LANES_MAX
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
-from dwd.net.rpc.exchange.links import AskerT, Links
+from dwd.net.rpc.exchange.client import RpcClient
+from dwd.net.rpc.exchange.links import Links
 from dwd.runtime.files import Buffer
 from dwd.runtime.tasks import TASKS_MAX, Tasks
 
@@ -47,7 +48,7 @@ type _Key = tuple[NodeId, int, int]
 _log = structlog.get_logger("dwd.rpc")
 
 
-class StreamPool(Generic[AskerT]):
+class StreamPool[AskerT: RpcClient[Any, Any, Any, Any]]:
     """The streams of one event loop. `lane` and `otherwise` are the gRPC methods that `BulkDialer.open` takes.
 
     `make(connect, moved)` creates a stream's client. `moved` tells it whether the route to its node has changed.

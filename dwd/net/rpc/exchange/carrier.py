@@ -7,16 +7,12 @@ in-memory implementation and one that injects faults. `tests/contract/test_carri
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from dwd.net.rpc.exchange.core.batches import Scattered
 
-Message = TypeVar("Message")
-Out_contra = TypeVar("Out_contra", contravariant=True)
-In_co = TypeVar("In_co", covariant=True)
 
-
-class Carrier(Protocol[Message]):
+class Carrier[Message](Protocol):
     """A bidirectional stream that delivers messages whole and in order, for one reader and one writer at a time."""
 
     async def read(self) -> Message | None:
@@ -31,7 +27,7 @@ class Carrier(Protocol[Message]):
         ...
 
 
-class Opened(Carrier[Message], Protocol[Message]):
+class Opened[Message](Carrier[Message], Protocol):
     """The client end of a carrier. The server end closes when its handler returns."""
 
     async def finish(self) -> None:
@@ -43,11 +39,11 @@ class Opened(Carrier[Message], Protocol[Message]):
         ...
 
 
-class Codec(Protocol[Out_contra, In_co, Message]):
+class Codec[Out, In, Message](Protocol):
     """Packs many entries into one message, each with its correlation ID."""
 
-    def join(self, entries: Sequence[tuple[int, Out_contra]]) -> Message | Scattered: ...
+    def join(self, entries: Sequence[tuple[int, Out]]) -> Message | Scattered: ...
 
-    def split(self, message: Message) -> Sequence[tuple[int, In_co, int]]:
+    def split(self, message: Message) -> Sequence[tuple[int, In, int]]:
         """Returns (correlation ID, entry, size) for each entry. Raises Corrupt if any is truncated."""
         ...

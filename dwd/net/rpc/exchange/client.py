@@ -8,18 +8,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Generic, TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
-from dwd.net.rpc.exchange.carrier import Codec, Message, Opened
+from dwd.net.rpc.exchange.carrier import Codec, Opened
 from dwd.net.rpc.exchange.core.client import NEVER, ClientCore, ClientLimits, Pending, State
 from dwd.net.rpc.exchange.watch import StallWatch
 from dwd.runtime.tasks import Tasks
-
-Q = TypeVar("Q")
-A = TypeVar("A")
-T = TypeVar("T")
 
 STALL_SECONDS = 10.0
 """How long a peer may go without reading before it counts as disconnected."""
@@ -31,7 +26,7 @@ type Unanswered[Q, T, A] = Callable[[Request[Q, T, A], DwError], DwError]
 type Heard[Q, T, A] = Callable[[Request[Q, T, A] | None], None]
 
 
-class RpcClient(Generic[Q, A, T, Message]):
+class RpcClient[Q, A, T, Message]:
     """Sends requests over one stream and matches the responses to them. It belongs to one event loop.
 
     `connect` opens the stream when `run` begins. `unanswered(request, why)` builds the error for a request that got no

@@ -11,13 +11,12 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Generic
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.net.rpc.errors import to_dw_error
-from dwd.net.rpc.exchange.carrier import Message
 from dwd.net.rpc.exchange.core.batches import Scattered
 
 if TYPE_CHECKING:  # generic in the stubs only
@@ -28,7 +27,7 @@ if TYPE_CHECKING:  # generic in the stubs only
 _ENDS = (grpc.RpcError, grpc.aio.BaseError, asyncio.InvalidStateError, asyncio.CancelledError)
 
 
-class _Outgoing(Generic[Message]):
+class _Outgoing[Message]:
     """The sending half of a call to another node."""
 
     def __init__(self, call: StreamStream | StreamUnary) -> None:
@@ -81,7 +80,7 @@ class _Outgoing(Generic[Message]):
             raise Unavailable("rpc.unreachable", "timed out connecting to the node") from error
 
 
-class GrpcStream(_Outgoing[Message]):
+class GrpcStream[Message](_Outgoing[Message]):
     """A bidirectional streaming call to another node."""
 
     async def read(self) -> Message | None:
@@ -92,7 +91,7 @@ class GrpcStream(_Outgoing[Message]):
         return None if message is grpc.aio.EOF else message
 
 
-class GrpcOneWay(_Outgoing[Message]):
+class GrpcOneWay[Message](_Outgoing[Message]):
     """A client-streaming call to another node, which responds only when it ends the stream."""
 
     async def read(self) -> Message | None:
@@ -101,7 +100,7 @@ class GrpcOneWay(_Outgoing[Message]):
         return None
 
 
-class GrpcServed(Generic[Message]):
+class GrpcServed[Message]:
     """The server side of a call from another node. It ends when the handler returns or raises.
 
     Hazard: gRPC delivers the end of a call only after all earlier messages. A peer that has stopped reading therefore
@@ -125,7 +124,7 @@ class GrpcServed(Generic[Message]):
             raise _translate_write_error(error) from error
 
 
-def _flatten(message: Message | Scattered) -> Message | bytes:
+def _flatten[Message](message: Message | Scattered) -> Message | bytes:
     return bytes(message) if isinstance(message, Scattered) else message
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 
@@ -26,8 +26,6 @@ FIRST_LOOKS = 9
 
 A node opens many streams at once. Reporting them as unresponsive would start route probes that slow them down further.
 """
-
-AskerT = TypeVar("AskerT", bound=RpcClient[Any, Any, Any, Any])
 
 
 class Links[AskerT: RpcClient[Any, Any, Any, Any]]:

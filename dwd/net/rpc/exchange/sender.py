@@ -9,17 +9,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, TypeVar
 
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
-from dwd.net.rpc.exchange.carrier import Message, Opened
+from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.core.outbox import Outbox
 from dwd.net.rpc.exchange.watch import StallWatch
 from dwd.runtime.tasks import Tasks
-
-P = TypeVar("P")
 
 BACKOFF_SECONDS = (0.02, 0.05, 0.1, 0.2)
 
@@ -38,7 +35,7 @@ class SenderLimits:
     """After a route change, how long to wait for the old stream to close before opening the new one."""
 
 
-class OneWaySender(Generic[P, Message]):
+class OneWaySender[P, Message]:
     """The sender to one peer. It belongs to one event loop. Its constructor takes these callbacks:
 
     * `connect` opens a stream.

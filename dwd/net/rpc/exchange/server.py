@@ -7,32 +7,28 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.net.rpc.exchange.carrier import Carrier, Codec, Message
+from dwd.net.rpc.exchange.carrier import Carrier, Codec
 from dwd.net.rpc.exchange.core.server import Call, ServerCore, ServerLimits
 from dwd.net.rpc.exchange.watch import StallWatch
 from dwd.runtime.tasks import Tasks
-
-R = TypeVar("R")
-A = TypeVar("A")
-R_contra = TypeVar("R_contra", contravariant=True)
 
 STALL_SECONDS = 30.0
 """How long a peer may go without reading responses before it counts as disconnected."""
 
 
-class Rules(Protocol[R_contra, A]):
+class Rules[R, A](Protocol):
     """Tells a stream how to size responses and report errors for its kind of request."""
 
-    def answer_bytes(self, request: R_contra) -> int:
+    def answer_bytes(self, request: R) -> int:
         """Returns the bytes to reserve for the response. It never raises; a malformed request is rejected later."""
         ...
 
     def size(self, answer: A) -> int: ...
 
-    def refusal(self, request: R_contra, error: Exception) -> A:
+    def refusal(self, request: R, error: Exception) -> A:
         """Returns the error response for a failed request."""
         ...
 
@@ -41,7 +37,7 @@ class Rules(Protocol[R_contra, A]):
         ...
 
 
-class ServerStream(Generic[R, A, Message]):
+class ServerStream[R, A, Message]:
     """Serves the requests of one stream.
 
     `handler(calls, stream)` receives the requests that may start, in order. It must respond to each once, now or later,

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from dwd.base.errors import Unavailable
-from dwd.net.rpc.exchange.carrier import Carrier, Message
+from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.exchange.core.batches import Scattered
 
 
@@ -19,7 +19,7 @@ class StallWatch:
         self._since: float | None = None
         self._timer: asyncio.TimerHandle | None = None
 
-    async def write(self, carrier: Carrier[Message], message: Message | Scattered) -> None:
+    async def write[Message](self, carrier: Carrier[Message], message: Message | Scattered) -> None:
         """Writes to the carrier while timing the write."""
         self._since = self._loop.time()
         if self._timer is None:

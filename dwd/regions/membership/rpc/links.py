@@ -45,7 +45,7 @@ from dwd.net.rpc.server import RpcServer
 from dwd.regions.membership.admission import APPLY, JOIN_METHODS, SERVICE, RegionAdmission
 from dwd.regions.membership.endpoints import EndpointSelector
 from dwd.regions.membership.messages import Acceptance, Application, AskNodeId, Greeting, NodeIdReply
-from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Audience, R
+from dwd.regions.membership.ports import UNKNOWN_METHOD, Ask, Audience
 from dwd.runtime.tasks import Tasks
 
 EPOCH = "dwd-region-epoch"
@@ -168,7 +168,7 @@ class GrpcLinks:
             for address in (*self.list_configured_addresses(peer), *self.list_fallbacks(peer))
         }
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def handle_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(
                 await handler(self._authorize_caller(context, kind.audience), decode_value(kind, request))
@@ -220,7 +220,7 @@ class GrpcLinks:
         for path in JOIN_METHODS:
             self._add_unary_method(path.rpartition("/")[2], handle_join_request)
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata = encode_value(request), self._build_call_metadata()
         addresses, fallbacks = self.list_configured_addresses(region), self.list_fallbacks(region)
         failures: list[str] = []

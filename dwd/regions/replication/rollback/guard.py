@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol
+from typing import Any, Protocol
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.regions import Region
-from dwd.regions.membership.ports import A, Ask, Links, R
+from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 
 
@@ -26,11 +26,11 @@ class GuardedLinks:
     require: Requirement
     clock: Clock
 
-    async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
+    async def ask[A](self, region: Region, request: Ask[A], *, deadline: float) -> A:
         await self.require(region, deadline=deadline)
         return await self.links.ask(region, request, deadline=deadline)
 
-    def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
+    def serve[R: Ask[Any]](self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
         async def check_and_handle(asker: Region, request: R) -> object:
             await self.require(asker, deadline=self.clock.monotonic() + LOCAL_SECONDS)
             return await handler(asker, request)

@@ -20,7 +20,7 @@ from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.calls import call
 from dwd.regions.membership.messages import CharterNews, Greeting
-from dwd.regions.membership.ports import A, Ask
+from dwd.regions.membership.ports import Ask
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.messages import Offer
 from dwd.testing.fault_proxy import FaultProxy
@@ -71,7 +71,9 @@ class Listening:
         self.regions[1] = replace(self.regions[1], **how)
         self.links.reload_federation()
 
-    async def asked(self, credential: Credential, request: Ask[A], *, meant: int = 0, also: tuple[str, ...] = ()) -> A:
+    async def asked[A](
+        self, credential: Credential, request: Ask[A], *, meant: int = 0, also: tuple[str, ...] = ()
+    ) -> A:
         links = GrpcLinks(listen="", proxies={}, credential=credential, federation=lambda: self.caller, clock=CLOCK)
         try:
             region = replace(self.regions[meant], endpoints=(self.address, *also))
