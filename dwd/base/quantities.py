@@ -155,7 +155,7 @@ def _split_duration(text: str) -> dict[Fraction, Fraction]:
     if not parts or len(parts) != len(matches) or _PART.sub("", folded):
         raise _duration_error(f"invalid duration: {text[:40]!r}")
     may_be_months = any(unit == "m" for _, unit in matches) and ("M" in text or UNIT_SECONDS["y"] in parts)
-    if may_be_months and not iso and parts.keys().isdisjoint({1, HOUR_SECONDS}):
+    if may_be_months and not iso and parts.keys().isdisjoint({UNIT_SECONDS["s"], UNIT_SECONDS["h"]}):
         raise _duration_error(
             f"{text[:40]!r} is ambiguous: it may mean minutes or months",
             "write minutes like 6min, and months like 180d",

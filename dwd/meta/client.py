@@ -212,7 +212,8 @@ class MetaClient:
     async def read[A](self, query: Query[A], *, deadline: float) -> A:
         """Reads linearizably from the shard that owns the query's (bucket, key), or from the control group."""
         if isinstance(query, _KEYED_QUERIES):
-            return await self.read_key(query.bucket, query.key, query, deadline=deadline)
+            answer: A = await self.read_key(query.bucket, query.key, query, deadline=deadline)
+            return answer
         if isinstance(query, ShardQuery):
             raise InvariantViolation(f"{type(query).__name__} has no key; send it to a specific group")
         return await self._router.answer(CONTROL_GROUP, query, deadline=deadline)

@@ -64,7 +64,10 @@ class _Finder:
     def find_spec(self, name: str, _path: object = None, _target: object = None) -> ModuleSpec | None:
         stem = f"{_PARENT}/{name.replace('.', '/')}"
         path = next((path for path in (f"{stem}/__init__.py", f"{stem}.py") if path in _pinned), None)
-        return None if path is None else spec_from_file_location(name, path, loader=_Loader(name, path))
+        if path is None:
+            return None
+        # The stub of this function demands `load_module`, which loaders no longer have.
+        return spec_from_file_location(name, path, loader=_Loader(name, path))  # type: ignore[arg-type]
 
 
 class _Loader(SourceFileLoader):

@@ -6,7 +6,7 @@ As on a real disk, a file's existing bytes can still be overwritten. Only writes
 from __future__ import annotations
 
 import ctypes
-from collections.abc import Callable
+from collections.abc import Buffer, Callable
 from pathlib import Path
 
 import apsw
@@ -56,8 +56,8 @@ class _FullVfsFile(apsw.VFSFile):
             raise apsw.BusyError("the disk was told to be full")
         super().xLock(level)
 
-    def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802 - SQLite's name
+    def xWrite(self, data: Buffer, offset: int) -> None:  # noqa: N802 - SQLite's name
         """Writes the data, but refuses to grow the file while the disk is full."""
-        if self._is_full() and offset + len(data) > self.xFileSize():
+        if self._is_full() and offset + memoryview(data).nbytes > self.xFileSize():
             raise apsw.FullError("the disk was told to be full")
         super().xWrite(data, offset)

@@ -6,6 +6,7 @@ WAL mode is not recorded, because SQLite rebuilds it after a crash.
 
 from __future__ import annotations
 
+from collections.abc import Buffer
 from pathlib import Path
 
 import apsw
@@ -50,12 +51,12 @@ class _RecordingVfsFile(apsw.VFSFile):
         # A name of None is a temporary file: nobody expects it to survive.
         self._log: FileUndo | None = undo.file(path) if path is not None else None
 
-    def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802 - SQLite's name
+    def xWrite(self, data: Buffer, offset: int) -> None:  # noqa: N802 - SQLite's name
         if self._log is None:
             super().xWrite(data, offset)
             return
         with self._log.lock:
-            self._log.before(offset, len(data))
+            self._log.before(offset, memoryview(data).nbytes)
             super().xWrite(data, offset)
 
     def xTruncate(self, newsize: int) -> None:  # noqa: N802 - SQLite's name

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.commands.cluster.settings.changes import TIER_SETTING
 from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
-from dwctl.commands.cluster.settings.tier import TIER_SETTING
 from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table

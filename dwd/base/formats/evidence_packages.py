@@ -20,7 +20,7 @@ import zipfile
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from typing import IO, Any
+from typing import IO, Any, cast
 
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.units import MIB, join_first_few
@@ -113,7 +113,7 @@ def _hash_member(archive: zipfile.ZipFile, name: str) -> str:
     """
     try:
         with archive.open(name) as member:
-            return hashlib.file_digest(member, "sha256").hexdigest()  # type: ignore[arg-type]
+            return hashlib.file_digest(cast("zipfile.ZipExtFile", member), "sha256").hexdigest()
     except zipfile.BadZipFile, zlib.error:
         return ""
 

@@ -50,8 +50,9 @@ class SinkHandler(Handler[SinkEntry]):
 
     def normalize(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> SinkEntry:
         secret = reveal_secret(super().normalize(name, wanted, current).secret)
-        converted = {"authority": wanted.authority.encode(), "message_bytes_max": wanted.message_bytes_max or 0}
-        sink = Sink(name=name, **wanted.model_dump(exclude={"secret"}) | converted)
+        attributes = wanted.model_dump(exclude={"secret"})
+        attributes.update(authority=wanted.authority.encode(), message_bytes_max=wanted.message_bytes_max or 0)
+        sink = Sink(name=name, **attributes)
         if port := vendor_port(sink):
             raise InvalidField("endpoint", "the port is missing", hint=f"add :{port} or :443")
         try:

@@ -78,9 +78,10 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         requests = _Requests(self._local, self._clock)
         carrier: GrpcServed[Any] = GrpcServed(context)
         async with Tasks("meta.exchange", _log_task_failure) as tasks:
-            await ServerStream(carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause).run(
-                tasks
+            stream: _Stream = ServerStream(
+                carrier, _Batches(), requests, requests.handle, limits=STREAM_LIMITS, pause=pause
             )
+            await stream.run(tasks)
 
     async def Testify(self, request: meta_pb2.TestifyRequest, context: Any) -> meta_pb2.TestifyReply:
         """Reports the local replica's state hash at a checkpoint, and any known corruption."""

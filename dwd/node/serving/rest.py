@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -58,7 +58,7 @@ def make_rest_server(background: Background, context: FeatureContext, tls: Reloa
 
 
 async def _load_endpoints(context: FeatureContext, health_endpoints: Sequence[Endpoint]) -> Sequence[Endpoint]:
-    assemble = await lazy.load("dwd.api.rest.description:all_endpoints")
+    assemble: Callable[..., Sequence[Endpoint]] = await lazy.load("dwd.api.rest.description:all_endpoints")
     feature_endpoints = [
         endpoint
         for endpoints_of in await asyncio.to_thread(REST_ENDPOINTS.load_all)

@@ -1,4 +1,4 @@
-"""A directory is judged by the unit's settings, since a disk that was mounted later is writable only until a restart."""
+"""A directory is judged by the unit's settings, since a disk mounted later is writable only until a restart."""
 
 from __future__ import annotations
 

@@ -36,7 +36,8 @@ async def call_nodes[R](
     """
 
     async def call_node(node: NodeId) -> R:
-        return await call(method(context.channels.to(node)), request, seconds=PEER_SECONDS, mutation=False)
+        reply: R = await call(method(context.channels.to(node)), request, seconds=PEER_SECONDS, mutation=False)
+        return reply
 
     targets = [row.node for row in context.meta.view.topology().nodes] if nodes is None else list(nodes)
     others = fan_out((node for node in targets if node != context.node), call_node)

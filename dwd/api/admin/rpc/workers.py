@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import asdict
+from typing import Any
 
 from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import call_nodes
@@ -31,7 +32,7 @@ async def list_workers(context: AdminContext, *, local: bool) -> pb.ListWorkersR
             for status in context.workers.snapshot()
         ],
         gateway_workers=[
-            pb.GatewayWorkerInfo(node=hex_id(context.node), **asdict(worker) | {"state": worker.state.value})
+            pb.GatewayWorkerInfo(node=hex_id(context.node), **dict[str, Any](asdict(worker), state=worker.state.value))
             for worker in context.gateway_workers()
         ],
     )

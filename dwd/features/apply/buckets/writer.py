@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.base.errors import InvalidArgument
 from dwd.base.notifications import KIND as NOTIFICATION
@@ -32,7 +34,9 @@ async def write_setting(context: AdminContext, bucket: str, name: str, entry: Bu
             options = EncryptionOptions(**dict(entry.encryption_options or {}))
             await objects.set_bucket_at_rest(OPERATOR, bucket, options=options, deadline=deadline)
         case "replication":
-            rules = (Rule(**dict(rule, tags=tuple(sorted(rule.tags.items())))) for rule in entry.replication.rules)
+            rules = (
+                Rule(**dict[str, Any](rule, tags=tuple(sorted(rule.tags.items())))) for rule in entry.replication.rules
+            )
             await objects.set_destinations(OPERATOR, bucket, tuple(rules), keep_copies=False, deadline=deadline)
         case "notifications":
             await objects.set_document(OPERATOR, bucket, NOTIFICATION, encode_notifications(entry), deadline=deadline)

@@ -233,8 +233,8 @@ class IndexFiles:
 
     async def _read(self, path: str) -> list[IndexEntry]:
         def decode(plain: bytes) -> list[IndexEntry]:
-            fields = ((field[_PLACE.size :], *_PLACE.unpack_from(field)) for field in split_fields(plain))
-            return [(blob, f"packs/{pack.hex()}", offset, length) for blob, pack, offset, length in fields]
+            fields = ((field[_PLACE.size :], _PLACE.unpack_from(field)) for field in split_fields(plain))
+            return [(blob, f"packs/{pack.hex()}", offset, length) for blob, (pack, offset, length) in fields]
 
         return await asyncio.to_thread(decode, await self._repository.load(path))
 

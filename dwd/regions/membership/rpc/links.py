@@ -342,7 +342,7 @@ class GrpcLinks:
         if key.bulk and len(encoded) >= STRIPED_BYTES_MIN:
             key = self._choose_stripe(region, key, len(encoded))
             channel = self._get_or_open_channel(key)
-        method: Any = channel.unary_unary(f"/{SERVICE}/{name}")
+        method: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = channel.unary_unary(f"/{SERVICE}/{name}")
         self._unanswered_bytes[key] += len(encoded)
         try:
             return await call(method, encoded, seconds=seconds, mutation=False, metadata=metadata)

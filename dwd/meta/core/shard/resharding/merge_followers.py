@@ -92,7 +92,7 @@ def _merge_bucket_configs(tx: Tx, right: Bounds) -> None:
     later, earlier = _SIDES if revisions.get("main", (0,)) >= revisions.get("other", (0,)) else reversed(_SIDES)
     for (era,) in list(tx.rows("SELECT era FROM main.pacts UNION SELECT era FROM other.pacts")):
         pacts = _read_rows_by_side(tx, "* FROM {}.pacts WHERE era = ?", era)
-        pact = pacts[later][:5] if later in pacts else (*pacts[earlier][:4], None)
+        pact: Row = pacts[later][:5] if later in pacts else (*pacts[earlier][:4], None)
         marked = pacts.get("other" if right.contains(pact[1], b"") else "main")
         marks = (0, 0, 0, 0) if marked is None else marked[5:]
         tx.run("INSERT OR REPLACE INTO main.pacts VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", (*pact, *marks))

@@ -116,7 +116,7 @@ class _GuardInserter:
             return
         is_needed = column(f"#needed{sum('is_guarded' in part for part in walk_nodes(node))}")
         passes = self._copy_for_subquery(query, _apply_guards(guards, fill("true"))) | {"alias": name_of(is_needed)}
-        moved = self._copy_for_subquery(query, node) | {"alias": ""}
+        moved: Node = self._copy_for_subquery(query, node) | {"alias": ""}
         if _may_correlate(node):
             self._correlate(query, moved["subquery"], is_needed, node)
         rows = select(moved, from_table={"type": "SUBQUERY", "subquery": {"node": select(passes)}})
