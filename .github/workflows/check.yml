@@ -21,6 +21,9 @@ jobs:
         with:
           fetch-depth: 0 # some tests run an earlier release from the history
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Install the clients that the tests drive
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends postgresql-client rclone
       - run: make check
@@ -33,6 +36,9 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Install the clients that the tests drive
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends postgresql-client rclone
       - run: make test

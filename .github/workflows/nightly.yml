@@ -23,6 +23,15 @@ jobs:
         with:
           fetch-depth: 0 # the tests of upgrades build earlier releases from the history
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14" # for .venv-s3; the next Python becomes the default
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - name: Install the programs that the tests drive
         run: |
           sudo apt-get update
@@ -48,25 +57,21 @@ jobs:
         shell: bash -el {0}
 
   matrix:
-    # The matrix needs Debian's Python, and root with loop devices for its file systems.
+    # The matrix needs root with loop devices for its file systems.
     runs-on: ubuntu-24.04
-    container:
-      image: debian:12
-      options: --privileged --init --volume /dev:/dev
     timeout-minutes: 90
     steps:
-      - name: Install what the matrix needs
-        run: |
-          apt-get update
-          apt-get install --yes --no-install-recommends \
-            btrfs-progs bzip2 ca-certificates git make python3 python3-venv qemu-user xfsprogs
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends btrfs-progs qemu-user xfsprogs
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: make matrix
+      - run: make setup && sudo env "PATH=$PATH" CI=true make matrix
 
   ageing:
     # The campaign skips these tests where it does not run as root.
@@ -76,6 +81,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make setup && sudo make ageing SEED=${{ github.run_number }}
 
   mounts:
@@ -86,6 +94,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends bindfs btrfs-progs mergerfs
       - run: make setup
       - run: >-
@@ -100,6 +111,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy
       - uses: mamba-org/setup-micromamba@v2
         with:
@@ -129,6 +143,17 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - if: matrix.targets == 's3'
+        uses: actions/setup-python@v6
+        with:
+          python-version: "3.14" # for .venv-s3; the next Python becomes the default
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - if: matrix.targets == 's3'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - if: matrix.targets == 's3'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nginx-light rclone restic
       - if: matrix.targets == 's3'

@@ -1,7 +1,7 @@
 # Fails a change that makes dwd slower. docs/development.md#testing says how it judges.
 #
 # Timings need a machine that does nothing else, so this runs on a runner of your own with the label "perf". It needs
-# Linux, Python 3.11 or newer and make. Set the repository variable PERF_RUNNER to "true" once it is there.
+# Linux and make. Set the repository variable PERF_RUNNER to "true" once it is there.
 # The kept run lies in the runner's home. The first run on main makes it, and a run by hand with "keep" replaces it.
 name: perf-gate
 
@@ -31,6 +31,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make setup
       - name: Compare with the kept run
         shell: bash

@@ -32,14 +32,13 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v5
+      - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest supported version, on which the locks must install
+          python-version-file: .python-version
       - name: Update the locks and scan them
         id: update
         env:
           PACKAGES: ${{ inputs.packages }}
-          PYTHON: python3.11
         run: |
           make .venv-security/.ready
           git config user.name "github-actions[bot]"

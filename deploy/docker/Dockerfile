@@ -1,7 +1,7 @@
 # dwd and dwctl in one image, without compilers or pip. Runs as an unprivileged user, and supports a read-only root.
 #   make image                      (docs/containers.md#run-in-containers)
-# BASE is any Debian with Python 3.11 or newer as `python`. Pin it by digest for a reproducible build.
-ARG BASE=docker.io/library/python:3.13-slim
+# BASE is any Debian with Python 3.15 as `python`, and its headers. Pin it by digest for a reproducible build.
+ARG BASE=docker.io/library/python:3.15-slim
 
 FROM $BASE AS system
 # PDF reports need these fonts for keys and names in non-Latin scripts. Unused styles are removed.
@@ -23,7 +23,7 @@ RUN python -m venv /build && /build/bin/pip install --quiet --no-compile --requi
  && python -m venv --without-pip /opt/dwd \
  && /build/bin/pip --python /opt/dwd/bin/python install --quiet --require-hashes -r /runtime.lock
 COPY requirements-ldap.lock ./
-RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends gcc libc6-dev libldap-dev libsasl2-dev python3-dev \
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends gcc libc6-dev libldap-dev libsasl2-dev \
  && PIP_ONLY_BINARY=:none: /build/bin/pip wheel --quiet --require-hashes --no-build-isolation --wheel-dir /ldap \
       -r requirements-ldap.lock \
  && /build/bin/pip --python /opt/dwd/bin/python install --quiet --no-index --no-deps /ldap/*.whl
@@ -49,7 +49,7 @@ RUN groupadd --gid 7400 dwd \
  && ln -sf bash /usr/bin/sh \
  && install -d /etc/dwd /usr/share/dwd \
  && rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip \
- && python -m compileall -q -x '/(tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
+ && python -m compileall -q -x '/(tests?|idlelib|tkinter|turtledemo)/' \
       "$(python -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')" \
  && find / -xdev -type f -perm /6000 -exec chmod a-s {} +
 COPY --from=build /opt/dwd /opt/dwd
