@@ -200,7 +200,7 @@ sql-guard: $(READY) ## count the errors of the SQL injection detector
 ## SQLMAP=folder adds the attacks of sqlmap
 	$(PY) -m tests.sql_corpus.rates $(if $(SQLMAP),--sqlmap "$(SQLMAP)")
 
-matrix: $(READY) ## test across Pythons, dependencies and file systems
+matrix: $(READY) ## test across dependencies, file systems and processors
 ## ONLY="lowest xfs" selects some
 	$(PY) -m tools.matrix $(if $(ONLY),--only $(ONLY))
 

@@ -1,6 +1,6 @@
-"""Runs the installed wheel on each interpreter, file system and processor, and prints a table (docs/plan.md#platforms).
+"""Runs the installed wheel on each set of dependencies, file system and processor (docs/plan.md#the-matrix).
 
-Exits with 1 if a row failed or none could run, and with 2 for a wrong argument or a missing micromamba.
+Prints a table. Exits with 1 if a row failed or none could run, and with 2 for a wrong argument.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from rich.console import Console
 from rich.table import Table
 
 from tools.matrix.emulation import PROCESSORS
-from tools.matrix.environments import DEBIAN, KEPT, PYTHONS, RESOLUTIONS, Environments, needs_micromamba
+from tools.matrix.environments import KEPT, RESOLUTIONS, Environments
 from tools.matrix.exchange import Exchange
 from tools.matrix.file_systems import PACKAGES, mounted
 from tools.matrix.outcomes import NotRun, run
@@ -41,8 +41,7 @@ PROCESSOR_STEPS = {"arm64": ("imports", *EXCHANGE_STEPS), "noavx": EXCHANGE_STEP
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    python: str
-    dependencies: str
+    dependencies: str = "newest"
     file_system: str = ""
     """It is empty for that of the temporary directory."""
     processor: str = ""
@@ -50,7 +49,7 @@ class Row:
 
     @property
     def name(self) -> str:
-        return self.processor or self.file_system or f"{self.python}-{self.dependencies}"
+        return self.processor or self.file_system or self.dependencies
 
 
 @dataclass(slots=True, kw_only=True)
@@ -66,18 +65,17 @@ class Result:
 
 
 ROWS = (
-    *(Row(python=python, dependencies=dependencies) for python in PYTHONS for dependencies in RESOLUTIONS),
-    *(Row(python=DEBIAN, dependencies="newest", file_system=kind) for kind in PACKAGES),
-    *(Row(python=DEBIAN, dependencies="newest", processor=name) for name in PROCESSORS),
+    *(Row(dependencies=dependencies) for dependencies in RESOLUTIONS),
+    *(Row(file_system=kind) for kind in PACKAGES),
+    *(Row(processor=name) for name in PROCESSORS),
 )
 
 
 def chosen(words: Sequence[str]) -> list[Row]:
-    """Returns the rows that have one of the words as their name, or as a half of it. Raises ValueError."""
-    names = {row: {row.name, *row.name.split("-")} for row in ROWS}
-    if unknown := set(words).difference(*names.values()):
+    """Returns the rows that the words name, or all rows if there are no words. Raises ValueError."""
+    if unknown := set(words) - {row.name for row in ROWS}:
         raise ValueError(f"there is no row {min(unknown)}; the rows are {' '.join(row.name for row in ROWS)}")
-    return [row for row in ROWS if not words or names[row] & set(words)]
+    return [row for row in ROWS if not words or row.name in words]
 
 
 def run_row(row: Row, environments: Environments, logs: Path, *, only_prepare: bool = False) -> Result:
@@ -87,7 +85,7 @@ def run_row(row: Row, environments: Environments, logs: Path, *, only_prepare: b
     with (logs / "row.log").open("w") as log:
         try:
             emulated = environments.emulated_python(row.processor) if row.processor else None
-            python = environments.python(row.python, row.dependencies)
+            python = environments.python(row.dependencies)
             result.version = run(emulated or python, "--version").removeprefix("Python ")
             if not only_prepare:
                 _run_steps(result, python, emulated, logs, Console(file=log, width=120))
@@ -133,7 +131,7 @@ def report(results: Sequence[Result], console: Console, *, every_row: bool = Fal
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tools.matrix", description=__doc__)
-    parser.add_argument("--only", nargs="+", default=[], metavar="ROW", help="like 3.14-lowest, 3.12, newest or xfs")
+    parser.add_argument("--only", nargs="+", default=[], metavar="ROW", help="like lowest, xfs or arm64")
     phases = parser.add_mutually_exclusive_group()
     phases.add_argument("--prepare", action="store_true", help="install the environments, and run nothing")
     phases.add_argument("--offline", action="store_true", help="use the environments as they are, with a new wheel")
@@ -142,8 +140,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         rows = chosen(options.only)
     except ValueError as error:
         parser.error(str(error))
-    if not options.offline and any(needs_micromamba(row.python) for row in rows) and not shutil.which("micromamba"):
-        parser.error(f"micromamba is needed for conda-forge's Python; install it, or choose --only {DEBIAN}")
     # The first two would lead a daemon to other code than the wheel's, and the third would slow every start.
     for variable in ("PYTHONPATH", "PYTHONHOME", "PYTHONDONTWRITEBYTECODE"):
         os.environ.pop(variable, None)

@@ -1,4 +1,4 @@
-"""Runs Debian's Python on another processor under qemu-user, without root and without changing the machine.
+"""Runs Python on another processor under qemu-user, without root and without changing the machine.
 
 The environment's `bin/python` is a script that starts the emulator. Python takes that script for `sys.executable`, so
 child processes are emulated too, and binfmt_misc is not needed.
@@ -9,15 +9,16 @@ from __future__ import annotations
 import platform
 import shlex
 import shutil
-import tempfile
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 
 from tools.matrix.outcomes import NotRun, run
 
-INTERPRETER = "usr/bin/python3.11"
-LIBRARY = "lib/python3.11"
-PACKAGES = ("python3.11", "libstdc++6")
+VERSION = f"{sys.version_info.major}.{sys.version_info.minor}"
+INTERPRETER = f"bin/python{VERSION}"
+LIBRARY = f"lib/python{VERSION}"
+GLIBC = "2.34"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,8 +27,8 @@ class Processor:
     """The name that uname prints."""
     model: str
     """The value of qemu's `-cpu`."""
-    foreign_architecture: str = ""
-    """Debian's name for it. It is empty if this machine's own Python serves."""
+    conda_platform: str = ""
+    """conda-forge's name for it. It is empty if this machine's own Python serves."""
 
     def find_emulator(self) -> str:
         """Raises NotRun."""
@@ -39,40 +40,28 @@ class Processor:
 
 
 PROCESSORS = {
-    "arm64": Processor(machine="aarch64", model="cortex-a72", foreign_architecture="arm64"),  # ARMv8.0
+    "arm64": Processor(machine="aarch64", model="cortex-a72", conda_platform="linux-aarch64"),  # ARMv8.0
     "noavx": Processor(machine="x86_64", model="Nehalem"),  # x86-64-v2: SSE4.2, but no AVX, AES-NI or CLMUL
 }
 
 
-def unpack_python(architecture: str, root: Path) -> None:
-    """Unpacks Python and its libraries from this machine's apt sources into `root`. Raises Failed."""
-    shutil.rmtree(root, ignore_errors=True)
-    root.mkdir(parents=True)
-    with tempfile.TemporaryDirectory(prefix="apt-", dir=root) as name:
-        state = Path(name)
-        for folder in ("lists", "archives"):
-            (state / folder / "partial").mkdir(parents=True)
-        (state / "status").touch()
-        # The machine's hooks would act on the machine's own package cache.
-        (state / "apt.conf").write_text(
-            "#clear APT::Update;\n#clear DPkg;\n#clear APT::Architectures;\n"
-            f'APT {{ Architecture "{architecture}"; Architectures {{ "{architecture}"; }}; }};\n'
-            f'Dir {{ State "{state}"; State::status "{state}/status"; Cache "{state}"; Log "{state}"; }};\n'
-        )
-        apt = ("apt-get", "--config-file", state / "apt.conf", "--yes")
-        run(*apt, "update")
-        run(*apt, "install", "--download-only", "--no-install-recommends", *PACKAGES)
-        for package in state.glob("archives/*.deb"):
-            run("dpkg-deb", "--extract", package, root)
-    for link in list(root.rglob("*")):
-        if link.is_symlink() and (target := link.readlink()).is_absolute():
-            link.unlink()
-            link.symlink_to(root / target.relative_to("/"))
+def install_python(processor: Processor, prefix: Path) -> None:
+    """Installs conda-forge's Python and C library for a foreign processor into `prefix`. Raises Failed, NotRun."""
+    if not shutil.which("micromamba"):
+        raise NotRun("micromamba is missing, which installs conda-forge's Python")
+    shutil.rmtree(prefix, ignore_errors=True)
+    source = ("--override-channels", "--channel", "conda-forge", "--platform", processor.conda_platform)
+    # The build string excludes the free-threaded interpreter, which dwd refuses.
+    python = f"python={VERSION}.*=*_cp{VERSION.replace('.', '')}"
+    libraries = ("libstdcxx", f"sysroot_{processor.conda_platform}={GLIBC}")
+    create = ("micromamba", "create", "--yes", "--quiet", "--no-pyc", "--prefix", prefix)
+    run("env", f"CONDA_OVERRIDE_GLIBC={GLIBC}", *create, *source, python, *libraries)
 
 
-def write_launcher(processor: Processor, root: Path, python: Path) -> None:
-    """Makes `python` the interpreter of a virtual environment, which emulates the Python under `root`."""
-    interpreter = root / INTERPRETER
+def write_launcher(processor: Processor, prefix: Path, python: Path) -> None:
+    """Makes `python` the interpreter of a virtual environment, which emulates the Python under `prefix`."""
+    interpreter = prefix / INTERPRETER
+    root = prefix / f"{processor.machine}-conda-linux-gnu" / "sysroot" if processor.conda_platform else "/"
     words = (processor.find_emulator(), "-cpu", processor.model, "-L", root, "-0", python, interpreter)
     python.parent.mkdir(parents=True, exist_ok=True)
     python.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, words))} "$@"\n')

@@ -10,13 +10,11 @@ import sys
 from functools import cached_property
 from pathlib import Path
 
-from tools.matrix.emulation import LIBRARY, PROCESSORS, unpack_python, write_launcher
+from tools.matrix.emulation import GLIBC, LIBRARY, PROCESSORS, install_python, write_launcher
 from tools.matrix.outcomes import NotRun, run
 
 ROOT = Path(__file__).resolve().parents[2]
 KEPT = ROOT / "dist" / "matrix"
-DEBIAN, DEBIAN_PYTHON = "3.11", Path("/usr/bin/python3.11")
-PYTHONS = (DEBIAN, "3.12", "3.13", "3.14")
 RESOLUTIONS = {"newest": "highest", "lowest": "lowest-direct"}
 UV = "uv>=0.12,<0.13"
 
@@ -28,16 +26,15 @@ class Environments:
         self._offline = offline
         self._ready: set[Path] = set()
 
-    def python(self, version: str, dependencies: str) -> Path:
+    def python(self, dependencies: str) -> Path:
         """Returns an interpreter that has the wheel installed. Raises Failed, NotRun."""
-        folder = KEPT / f"{version}-{dependencies}"
+        folder = KEPT / dependencies
         python, resolved = folder / "bin" / "python", folder / "resolved.txt"
         if folder in self._ready:
             return python
         if not self._offline:
-            base = _interpreter(version)
             resolved.unlink(missing_ok=True)
-            run(self._uv, "venv", "--quiet", "--allow-existing", "--python", base, folder)
+            run(self._uv, "venv", "--quiet", "--allow-existing", "--python", sys.executable, folder)
             # The wheel's own requirements would count as indirect, and so would not be the lowest.
             wanted = ("--resolution", RESOLUTIONS[dependencies], "--requirements", ROOT / "pyproject.toml")
             run(self._uv, "pip", "install", "--python", python, "--exact", "--upgrade", "--only-binary=:all:", *wanted)
@@ -51,15 +48,16 @@ class Environments:
 
     def emulated_python(self, name: str) -> Path:
         """Returns an interpreter on that processor, with the wheel and the image's dependencies. Raises as `python`."""
-        processor, folder, native = PROCESSORS[name], KEPT / name, _interpreter(DEBIAN)
+        processor, folder = PROCESSORS[name], KEPT / name
         python, resolved, packages = folder / "bin/python", folder / "resolved.txt", folder / LIBRARY / "site-packages"
-        root = folder / "root" if processor.foreign_architecture else Path("/")
-        write_launcher(processor, root, python)
-        target = ("--python", native, "--target", packages, f"--python-platform={processor.machine}-manylinux_2_36")
+        prefix = folder / "root" if processor.conda_platform else Path(sys.base_prefix)
+        write_launcher(processor, prefix, python)
+        platform = f"{processor.machine}-manylinux_{GLIBC.replace('.', '_')}"
+        target = ("--python", sys.executable, "--target", packages, "--python-platform", platform)
         if not self._offline:
             resolved.unlink(missing_ok=True)
-            if processor.foreign_architecture:
-                unpack_python(processor.foreign_architecture, root)
+            if processor.conda_platform:
+                install_python(processor, prefix)
             lock = folder / "runtime.lock"
             lock.write_text(run(sys.executable, ROOT / "tools" / "lock.py", "--runtime") + "\n")
             run(self._uv, "pip", "sync", *target, "--require-hashes", "--only-binary=:all:", lock)
@@ -68,7 +66,7 @@ class Environments:
             raise NotRun("its environment is not prepared; run once with --prepare")
         run(self._uv, "pip", "install", *target, "--offline", "--no-deps", "--reinstall", self._wheel)
         # Bytecode is the same on every processor, and the emulator would take minutes to compile it.
-        run(native, "-m", "compileall", "-q", "-x", "/(site-packages/[^/]+/tests|usr/share)/", folder)
+        run(sys.executable, "-m", "compileall", "-q", "-x", "/(site-packages/[^/]+/tests|share)/", folder)
         return python
 
     @cached_property
@@ -84,26 +82,3 @@ class Environments:
         if not program.exists():
             run(sys.executable, "-m", "pip", "install", "--only-binary=:all:", "--upgrade", "-t", KEPT / "uv", UV)
         return program
-
-
-def needs_micromamba(version: str) -> bool:
-    return version != DEBIAN and not _conda_python(version).exists()
-
-
-def _conda_python(version: str) -> Path:
-    return KEPT / f"python-{version}" / "bin" / "python"
-
-
-def _interpreter(version: str) -> Path:
-    if version == DEBIAN:
-        if not DEBIAN_PYTHON.exists():
-            raise NotRun(f"there is no {DEBIAN_PYTHON}, which Debian 12 has")
-        return DEBIAN_PYTHON
-    python = _conda_python(version)
-    if needs_micromamba(version):
-        shutil.rmtree(python.parents[1], ignore_errors=True)
-        channel = ("--override-channels", "--channel", "conda-forge")
-        # The build string excludes the free-threaded interpreter, which dwd refuses.
-        package = f"python={version}.*=*_cp{version.replace('.', '')}" if version >= "3.13" else f"python={version}"
-        run("micromamba", "create", "--yes", "--quiet", "--prefix", python.parents[1], *channel, package)
-    return python

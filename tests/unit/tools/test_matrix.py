@@ -18,21 +18,20 @@ from tools.matrix.scenario import Scenario
 THIS_PYTHON = SimpleNamespace(python=lambda *_: Path(sys.executable))
 
 
-def test_rows_are_chosen_by_name_or_by_a_half_of_it() -> None:
-    assert len(matrix.chosen([])) == 13
-    assert [row.name for row in matrix.chosen(["xfs", "3.14"])] == ["3.14-newest", "3.14-lowest", "xfs"]
-    with pytest.raises(ValueError, match=r"there is no row 3\.1;"):
-        matrix.chosen(["3.1"])
+def test_rows_are_chosen_by_name() -> None:
+    assert len(matrix.chosen([])) == 7
+    assert [row.name for row in matrix.chosen(["xfs", "lowest"])] == ["lowest", "xfs"]
+    with pytest.raises(ValueError, match="there is no row low;"):
+        matrix.chosen(["low"])
 
 
-def test_missing_micromamba_is_named_before_anything_runs(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_row_is_not_run_when_micromamba_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "qemu-aarch64").touch(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
     monkeypatch.setattr("tools.matrix.environments.KEPT", tmp_path)
-    with pytest.raises(SystemExit, match="2"):
-        matrix.main([])
-    assert "micromamba is needed" in capsys.readouterr().err
+    result = matrix.run_row(*matrix.chosen(["arm64"]), Environments(offline=False), tmp_path / "logs")
+    assert (result.state, "micromamba is missing" in result.reason) == (matrix.NOT_RUN, True)
 
 
 def test_row_is_not_run_when_its_file_system_cannot_be_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -45,13 +44,12 @@ def test_row_is_not_run_when_its_file_system_cannot_be_made(tmp_path: Path, monk
 def test_row_is_not_run_when_its_emulator_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr("platform.machine", lambda: "x86_64")
-    monkeypatch.setattr("tools.matrix.environments.DEBIAN_PYTHON", Path(sys.executable))
     result = matrix.run_row(*matrix.chosen(["arm64"]), Environments(offline=True), tmp_path / "logs")
     assert (result.state, result.reason) == (matrix.NOT_RUN, "qemu-aarch64 is missing; install qemu-user")
 
 
 def test_row_fails_when_the_code_is_not_the_installed_wheel(tmp_path: Path) -> None:
-    result = matrix.run_row(*matrix.chosen(["3.11-newest"]), THIS_PYTHON, tmp_path / "logs")
+    result = matrix.run_row(*matrix.chosen(["newest"]), THIS_PYTHON, tmp_path / "logs")
     assert (result.state, result.steps) == (matrix.FAILED, [])
     assert "is not the installed wheel" in result.reason
 
