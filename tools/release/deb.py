@@ -3,7 +3,8 @@
     python -m tools.release.deb DIRECTORY
 
 Releases are installed side by side, as kernels are. So an upgrade of `dwd` takes no file from a running daemon, and
-the way back stays open. Source: deb(5), deb-control(5).
+the way back stays open. `dwd` pre-depends on the slot, so that a node without the right Python keeps its commands.
+Source: deb(5), deb-control(5).
 """
 
 from __future__ import annotations
@@ -42,8 +43,6 @@ COPYRIGHT = f"Copyright 2026 {MAINTAINER}\n\nLicensed under Apache-2.0: see /usr
 def main() -> None:
     if shutil.which("dpkg-deb") is None:
         sys.exit("dpkg-deb is missing: build the packages on the Debian or Ubuntu that they are for")
-    if not PYTHON.exists():
-        sys.exit(f"the packages would need {PYTHON}, which this system lacks: make clean deb PYTHON=/usr/bin/python3")
     out = Path(sys.argv[1]).absolute()
     os.umask(0o022)
     wheels.build(out)
@@ -60,11 +59,11 @@ def main() -> None:
 def stage_slot(root: Path, needed: list[Path]) -> None:
     slot = root / SLOT.relative_to("/")
     wheels.make_slot(needed, slot, SLOT)
-    # The Python of this process need not be the system's, which is the one that the package depends on.
+    _write(root / f"usr/share/doc/dwd-{THIS}/sbom.cdx.json", wheels.sbom_of(slot))
+    # The path of this process's Python means nothing on a node. slot.postinst replaces both with the node's own.
     (slot / "bin" / "python").unlink()
     (slot / "bin" / "python").symlink_to(PYTHON)
     (slot / "pyvenv.cfg").write_text(f"home = {PYTHON.parent}\ninclude-system-site-packages = false\n")
-    _write(root / f"usr/share/doc/dwd-{THIS}/sbom.cdx.json", wheels.sbom_of(slot))
 
 
 def stage_service(root: Path) -> None:

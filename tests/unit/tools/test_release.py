@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from dwd.base.releases import THIS
+from dwd.features.upgrade.slots import environment
 from tools.release import deb, dist, wheels
 
 
@@ -51,9 +53,30 @@ def test_package_of_the_service_keeps_settings_and_depends_on_its_slot(tmp_path:
     deb.stage_service(root)
     deb.describe(root, "dwd", "dwd")
     assert tool("dpkg-deb", "--build", root, package).returncode == 0
-    assert tool("dpkg-deb", "--field", package, "Depends").stdout.startswith(f"dwd-{THIS},")
+    assert tool("dpkg-deb", "--field", package, "Pre-Depends").stdout == f"dwd-{THIS}\n"
     assert "/etc/dwd/dwd.toml" in tool("dpkg-deb", "--info", package, "conffiles").stdout.split()
     assert f"./usr/bin/dwd -> {deb.SLOT}/bin/dwd" in tool("dpkg-deb", "--contents", package).stdout
+
+
+def test_slot_is_configured_only_with_a_python_that_the_service_can_read(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("DPKG_ROOT", str(tmp_path))
+    monkeypatch.setenv("DPKG_MAINTSCRIPT_PACKAGE", f"dwd-{THIS}")
+    environment.create(slot := tmp_path / deb.SLOT.relative_to("/"), None)
+    configure = ("sh", deb.DEBIAN / "slot.postinst", "configure")
+    missing = tool(*configure)
+    assert (missing.returncode, f"dwd needs {deb.PYTHON.name} in" in missing.stderr) == (1, True)
+
+    (python := tmp_path / "usr/local/bin" / deb.PYTHON.name).parent.mkdir(parents=True)
+    python.write_text("#!/bin/sh\necho /home/$USER/python/bin/python3\n")
+    python.chmod(0o755)
+    hidden = tool(*configure)
+    assert (hidden.returncode, "outside the home directories" in hidden.stderr) == (1, True)
+    assert (slot / "bin/python").samefile(sys.executable)
+
+    python.write_text("#!/bin/sh\necho /opt/elsewhere/bin/python3\n")
+    assert tool(*configure).returncode == 0
+    assert (slot / "bin/python").readlink() == Path("/opt/elsewhere/bin/python3")
+    assert (slot / "pyvenv.cfg").read_text().startswith("home = /opt/elsewhere/bin\n")
 
 
 def test_slot_with_ldap_depends_on_the_library_that_it_links_to(tmp_path: Path, monkeypatch) -> None:
@@ -61,7 +84,7 @@ def test_slot_with_ldap_depends_on_the_library_that_it_links_to(tmp_path: Path, 
     monkeypatch.setattr(deb.subprocess, "check_output", lambda command, **_: answers[command[0]])
     deb.describe(tmp_path, "slot", "dwd-1")
     assert "libldap" not in (tmp_path / "DEBIAN/control").read_text()
-    (tmp_path / "_ldap.cpython-311.so").touch()
+    (tmp_path / "_ldap.cpython-315.so").touch()
     deb.describe(tmp_path, "slot", "dwd-1")
     assert "libstdc++6, libldap-2.5-0\n" in (tmp_path / "DEBIAN/control").read_text()
 
