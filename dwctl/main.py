@@ -23,6 +23,7 @@ from dwd.base.escaping import escape_unencodable
 from dwd.base.exits import Exit, exit_code
 from dwd.base.version import VERSION
 
+INTERRUPTIONS = (KeyboardInterrupt, typer.Abort)
 INTERRUPTED = 130
 PIPE_CLOSED = 141
 """The exit code after a closed pipe. As in shells, it is 128 plus the number of the signal, SIGPIPE."""
@@ -222,7 +223,7 @@ def main() -> None:
         for stream in (sys.stdout, sys.stderr):  # what is left in them would fail again when Python ends
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
         sys.exit(PIPE_CLOSED)
-    except KeyboardInterrupt, typer.Abort:
+    except INTERRUPTIONS:
         sys.exit(INTERRUPTED)
     finally:
         gc.set_threshold(*thresholds)

@@ -140,7 +140,8 @@ def test_nodes_and_their_settings_are_shown_and_nothing_is_drained_unasked(clust
     assert device["node"] == shown["id"]
     settings = cluster.dwctl("config", "show", "n2").good().json
     assert settings["node"] == shown["id"]
-    assert {"section": "node", "key": "name", "value": "n2", "is_default": False} in settings["settings"]
+    (name,) = (row for row in settings["settings"] if (row["section"], row["key"]) == ("node", "name"))
+    assert (name["value"], name["is_default"], name["is_from_cluster"]) == ("n2", False, False)
     assert fails(cluster, 4, "node", "drain", "n2", "--force") == "dwctl.nobody_to_ask"
     assert "node.drain" not in {job["kind"] for job in cluster.dwctl("job", "list", "--all").good().json["jobs"]}
 

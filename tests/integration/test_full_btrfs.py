@@ -63,7 +63,8 @@ def test_database_is_read_when_the_file_system_is_full(tmp_path: Path, history: 
 
 
 def test_other_bus_errors_still_end_the_process(tmp_path: Path) -> None:
-    fault = "import mmap; os.truncate(f := os.memfd_create(''), 1); m = mmap.mmap(f, 1); os.truncate(f, 0); m[0]"
+    fault = "import mmap; os.truncate(f := os.open('/dev/shm', os.O_TMPFILE | os.O_RDWR), 1); "
+    fault += "m = mmap.mmap(f, 1); os.truncate(f, 0); m[0]"
     run_on_btrfs(tmp_path, "sh", "-c", '"$0" -c "$1" new; [ "$(kill -l $?)" = BUS ]', sys.executable, PROGRAM + fault)
 
 

@@ -26,6 +26,8 @@ UNSENT_BYTES_LOW = 64 * KIB
 
 Without the threshold, the kernel would queue megabytes per download.
 """
+_TCP_NOTSENT_LOWAT = 25
+"""From linux/tcp.h. A Python that was built against old headers lacks the name."""
 WAKES_MAX = 32
 WAKE_SECONDS = 0.005
 """Sets how many waiting downloads are woken in each event loop iteration.
@@ -87,7 +89,7 @@ async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, 
 
 def _set_low_watermark(connection: socket.socket, unsent_max: int) -> None:
     with suppress(OSError, ValueError):  # the kernel wakes a writer at half of this option; 0 restores its default
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * unsent_max)
+        connection.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, 2 * unsent_max)
 
 
 class _Watcher:

@@ -64,8 +64,8 @@ class SecondServer:
 
 def program(name: str) -> str:
     """Its path; skips the test where it is not installed."""
-    path = Path(shutil.which(name) or PROGRAMS / name)
-    if not path.exists():
+    path = PROGRAMS / name if (PROGRAMS / name).exists() else Path(shutil.which(name) or PROGRAMS / name)
+    if not path.exists() or path.parent.name == "shims":  # pyenv has a shim for the programs of every Python
         pytest.skip(f"{name} is not on PATH: see docs/development.md#testing")
     return str(path.absolute())
 

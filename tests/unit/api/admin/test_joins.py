@@ -101,6 +101,7 @@ async def cluster(tmp_path: Path, admins: AdminCluster) -> AsyncIterator[Cluster
             meta=nodes[NodeId(1)].client,
             keyring=lambda: ring,
             deadline=soon,
+            settings=tuple,
         )
         address = await admins.serve(node_credential(authority, 1), context)
         made = Cluster(context, address, admins)

@@ -112,7 +112,7 @@ async def test_outdated_cluster_neither_joins_nor_admits(pair, monkeypatch):
     meta = Mock(wraps=pair.eu.meta)
     meta.view.federation.return_value = None
     with pytest.raises(SafetyRefused, match="inviting region runs a release before"):
-        await replace(own, meta=meta).join("t", (), merged=(), deadline=soon())
+        await replace(own, meta=meta).join("t", (), merged=(), take_settings=AsyncMock(), deadline=soon())
 
 
 async def test_first_start_is_refused_beside_an_outdated_region(pair):
