@@ -121,6 +121,7 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "every*": "How often to compare both sides, such as `10m`. An outward mirror follows changes in between.",
         "outward": "`yes` copies from this cluster to the remote.",
         "delete": "`yes` also mirrors deletions.",
+        "empties": "With `delete`, `yes` lets the first check empty the target if the source is empty.",
         "no_tags": "`yes` leaves out tags, for a target that keeps none.",
     },
     "bucket.profile": {

@@ -110,6 +110,7 @@ def test_table_is_plain_columns_when_piped_and_whole_as_json(dwctl: Dwctl, node:
             "objects": 1234,
             "bytes": 5 << 20,
             **dict.fromkeys(("noncurrent", "noncurrent_bytes", "markers", "uploads", "upload_bytes"), 0),
+            "trash_seconds": 0,
             "without_grant": False,
             "tier": "",
             "criticality": "normal",

@@ -63,20 +63,19 @@ async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
             await server.stop(0.1)
 
 
-async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(browsing, "REVOKED_MAX", 1)
+async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_path: Path) -> None:
     async with dr_node(tmp_path) as node:
         wall = ManualClock()
         clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=wall.unix_ms)
         context = SimpleNamespace(meta=node.parts.meta, clock=clock, deadline=lambda *_: soon())
         with pytest.raises(InvalidArgument):
-            await browsing.revoke_share_link(context, "http://s3/bkt/k", by="op")
+            await browsing.revoke_share_link(context, "http://s3/bkt/k", by="op", limit=1)
         for _ in range(2):
-            await browsing.revoke_share_link(context, "a" * 24, by="op")
+            await browsing.revoke_share_link(context, "a" * 24, by="op", limit=1)
         with pytest.raises(Busy):
-            await browsing.revoke_share_link(context, "b" * 24, by="op")
+            await browsing.revoke_share_link(context, "b" * 24, by="op", limit=1)
         wall.advance(browsing.LINK_SECONDS_MAX + 3_601)
-        await browsing.revoke_share_link(context, "b" * 24, by="op")
+        await browsing.revoke_share_link(context, "b" * 24, by="op", limit=1)
 
 
 @pytest.mark.slow
