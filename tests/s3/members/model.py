@@ -40,7 +40,7 @@ def offered() -> Iterator[str]:
         model = MODEL.operation_model(name)
         target = model.http["requestUri"]
         if model.input_shape and "UploadId" in model.input_shape.members:
-            target += "?uploadId=1"
+            target += "&uploadId=1" if "?" in target else "?uploadId=1"
         try:
             route(parse_head(model.http["method"], target, {}))
         except InvalidArgument:

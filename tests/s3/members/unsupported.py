@@ -48,6 +48,7 @@ def ignored(t: Trial) -> str:
 @PROBES.of("PutBucketLogging", ".*TargetGrants.*")
 @PROBES.of("PutBucketNotificationConfiguration", ".*EventBridgeConfiguration")
 @PROBES.of("PutBucketReplication", r".*\.(SourceSelectionCriteria\.|Destination\.(?!Bucket)).*")
+@PROBES.of("PutBucketReplication", r".*\.Filter\.(And\.)?Not\..*")
 @PROBES.of("PutBucketVersioning", ".*MFADelete")
 @PROBES.of("PutObjectLockConfiguration|PutObjectRetention", ".*EventHold.*")
 @PROBES.of("RestoreObject", r"RestoreRequest\.(Type|SelectParameters.*|OutputLocation.*)")

@@ -56,6 +56,8 @@ def _parse_rule(rule: Element, bucket: str) -> Rule:
     _require_supported(rule)
     conditions = [*children(rule, "Prefix"), *(node for parent in children(rule, "Filter") for node in parent.children)]
     parts = [part for node in conditions for part in (node.children if node.name == "And" else [node])]
+    if any(node.name == "Not" for node in parts):
+        raise _unsupported_error("Not in a Filter", "name the Prefix and the Tag elements to include")
     prefixes = [node.text for node in parts if node.name == "Prefix"]
     tags = {
         find_child_text(node, "Key") or "": find_child_text(node, "Value") or "" for node in parts if node.name == "Tag"

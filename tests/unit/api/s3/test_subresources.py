@@ -36,6 +36,12 @@ def test_every_subresource_of_the_model_is_known() -> None:
     assert {"acl"} < named <= SUB_RESOURCES
 
 
+@pytest.mark.parametrize("target", ["/b/k?part&partNumber=1&uploadId=u", "/b/k?part", "/b?default-storage-class"])
+def test_unsupported_subresource_is_refused_with_every_method(target: str) -> None:
+    for method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
+        assert code_of(route, parse_head(method, target, {})) == "s3.not_implemented"
+
+
 @pytest.mark.parametrize("query", ["annotation&tagging", "uploadId=u&renameObject", "append&position=0"])
 def test_request_is_refused_when_any_subresource_is_not_offered(query: str) -> None:
     assert code_of(route, parse_head("PUT", f"/b/k?{query}", {})) == "s3.not_implemented"

@@ -213,6 +213,8 @@ async def test_rules_that_would_not_be_kept_are_refused(tmp_path: Path) -> None:
         await eu.call("PUT", "/bkt")
         for document, words in (
             (rule("us::bkt"), "requires a federation"),
+            (rule("us::bkt", "<Filter><Not><Prefix>a</Prefix></Not></Filter>"), "Not in a Filter"),
+            (rule("us::bkt", "<Filter><And><Not><Prefix>a</Prefix></Not></And></Filter>"), "Not in a Filter"),
             (rule("us::other"), "A different destination bucket"),
             (rule("us::bkt", "<DeleteMarkerReplication><Status>Disabled</Status></DeleteMarkerReplication>"), "Marker"),
         ):
