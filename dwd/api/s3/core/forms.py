@@ -153,7 +153,10 @@ class FormReader:
             if line and not separator:
                 raise _malformed_error()
             if line:
-                head[name.strip()] = value.strip()
+                try:
+                    head[name.strip()] = value.strip()
+                except ValueError:  # the name is empty, or has a space or a character outside printable ASCII
+                    raise _malformed_error() from None
         return head
 
     def _pop_file_content(self) -> bytes:

@@ -40,6 +40,7 @@ def test_form_is_the_same_however_it_is_cut(content: bytes, cuts: list[int]) -> 
 @pytest.mark.parametrize(
     ("data", "code"),
     [
+        *((b"--XyZ\r\n%b: v\r\n\r\n" % name, "s3.malformed_form") for name in (b"", b"a b", b"\xff", b"a\nb")),
         (b"--XyZ\r\nno header\r\n\r\n", "s3.malformed_form"),
         (form({"key": "k", "long": "v" * FIELDS_BYTES_MAX}, b""), None),
         (b'--XyZ\r\nContent-Disposition: form-data; name="a"\r\n\r\n' + b"v" * FIELDS_BYTES_MAX, "s3.form_too_large"),
