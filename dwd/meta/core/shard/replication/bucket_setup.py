@@ -128,7 +128,8 @@ def delete_replication_state(shard: Shard, command: ForgetBucket, at: At) -> Rec
     more = len(records) == STEP_ROWS
     for table, rest in _KEYS.items():
         first = f"SELECT bucket, {rest} FROM {table} WHERE bucket = ? ORDER BY {rest} LIMIT ?"
-        tx.run(f"DELETE FROM {table} WHERE (bucket, {rest}) IN ({first})", (bucket, STEP_ROWS))
+        # SQLite 3.55 scans the whole table if the subquery of a row-value IN has the LIMIT itself.
+        tx.run(f"DELETE FROM {table} WHERE (bucket, {rest}) IN (SELECT * FROM ({first}))", (bucket, STEP_ROWS))
         more = more or tx.changed() == STEP_ROWS
     if not more:
         tx.run("DELETE FROM shares WHERE bucket = ?", (bucket,))

@@ -75,7 +75,10 @@ class ChangeTrackers:
             job = row[0]
             if not read_start_index(self._tx, job):
                 first = f"SELECT {_KEY} FROM touches WHERE job = ? ORDER BY {_KEY} LIMIT ?"
-                self._tx.run(f"DELETE FROM touches WHERE ({_KEY}) IN ({first})", (job, FORGOTTEN_AT_ONCE))
+                # SQLite 3.55 scans the whole table if the subquery of a row-value IN has the LIMIT itself.
+                self._tx.run(
+                    f"DELETE FROM touches WHERE ({_KEY}) IN (SELECT * FROM ({first}))", (job, FORGOTTEN_AT_ONCE)
+                )
                 return True
         return False
 

@@ -93,7 +93,8 @@ def _delete_ended_config(shard: Shard, at: At) -> None:
     more = len(left) == STEP_ROWS
     for table, rest in _KEYS.items():
         first = f"SELECT era, {rest} FROM {table} WHERE era = ? ORDER BY {rest} LIMIT ?"
-        tx.run(f"DELETE FROM {table} WHERE (era, {rest}) IN ({first})", (era, STEP_ROWS))
+        # SQLite 3.55 scans the whole table if the subquery of a row-value IN has the LIMIT itself.
+        tx.run(f"DELETE FROM {table} WHERE (era, {rest}) IN (SELECT * FROM ({first}))", (era, STEP_ROWS))
         more = more or tx.changed() == STEP_ROWS
     if not more:
         tx.run("DELETE FROM pacts WHERE era = ?", (era,))
