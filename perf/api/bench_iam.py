@@ -126,7 +126,8 @@ def measure(cluster: Cluster, rounds: int, seconds: float) -> list[str]:
             ratios = [one / other for one, other in zip(own, plain, strict=True)]
             ratio = f"{judged(median(ratios), most=COST_MAX)} [{min(ratios):.2f}, {max(ratios):.2f}]"
             lines.append(f"{verb.upper()} 4 KiB, {name}: {ratio} times {median(plain):.2f} ms of CPU")
-    token = jwt.encode({"iss": "bench", "aud": "dwd", "sub": "pod", "exp": time.time() + 3_600}, signing, "RS256")
+    claims = {"iss": "bench", "aud": "dwd", "sub": "pod", "exp": time.time() + 3_600}
+    token = jwt.encode(claims, jwt.Key.load(signing, "RS256"))
     for form, keys in (
         ({"Action": "AssumeRole"}, callers["ten policies"]),
         ({"Action": "AssumeRoleWithWebIdentity", "WebIdentityToken": token}, None),

@@ -53,7 +53,7 @@ def test_set_up_steps_and_scrapes_of_minio_work(tmp_path: Path) -> None:
         return subprocess.run([sys.executable, "-IS", script, *line.split()], cwd=tmp_path, check=False).returncode
 
     def get(path: str, secret: str = "") -> tuple[int, str]:
-        token = secret and jwt.encode({"sub": "root", "iss": "prometheus"}, secret, "HS512")
+        token = secret and jwt.encode({"sub": "root", "iss": "prometheus"}, jwt.Key.from_secret(secret, "HS512"))
         with closing(HTTPConnection("127.0.0.1", ports[0])) as connection:
             connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
             response = connection.getresponse()

@@ -14,7 +14,6 @@ import re
 import zipfile
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, groupby
-from os.path import commonprefix
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -68,7 +67,8 @@ def plan_patterns(keys: Sequence[str], edges: tuple[str, str]) -> Iterator[str]:
 
     Each matches keys of one depth, under a prefix that has no deeper key and does not extend past the page's `edges`.
     """
-    shared = commonprefix(keys)  # noqa: RUF071 - a pattern may end within a name
+    first, last = keys[0], keys[-1]
+    shared = next((first[:index] for index, letter in enumerate(first) if letter != last[index]), first)
     escaped = re.sub(r"[\\*?\[]", r"\\\g<0>", shared).replace("\\*", "[*]")
     if len(keys) == 1:
         yield escaped

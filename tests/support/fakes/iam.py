@@ -198,7 +198,7 @@ class Provider:
         return {name: value for name, value in claims.items() if value is not None}
 
     def token(self, **changes: Any) -> str:
-        return jwt.encode(self.claims(**changes), self.key, "ES256", {"kid": self.public["kid"]})
+        return jwt.encode(self.claims(**changes), jwt.Key.load(self.key, "ES256"), headers={"kid": self.public["kid"]})
 
     async def serve(self, request: web.Request) -> web.Response:
         self.requests += request.path == "/keys"

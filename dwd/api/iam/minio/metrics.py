@@ -84,7 +84,8 @@ class MinioMetrics:
         if credential is None:
             raise refusal
         try:
-            _ = jwt.decode(token, credential.secret, ["HS256", "HS384", "HS512"], issuer="prometheus")
+            algorithm = jwt.get_unverified_header(token).get("alg", "")  # `from_secret` accepts only HMAC
+            _ = jwt.decode(token, jwt.Key.from_secret(credential.secret, algorithm), issuer="prometheus")
         except jwt.PyJWTError:
             raise refusal from None
         view, caller = self._context.meta.view, credential.caller

@@ -131,8 +131,8 @@ async def test_bad_web_identity_token_gets_no_session(world: World, provider: Pr
         provider.token(sub=7),
         provider.token(nbf=2**40),
         jwt.encode(provider.claims(), None, "none", kid),
-        jwt.encode(provider.claims(), provider.public["x"], "HS256", kid),
-        jwt.encode(provider.claims(), stranger.key, "ES256", kid | {"jwk": stranger.public}),
+        jwt.encode(provider.claims(), jwt.Key.from_secret(provider.public["x"]), headers=kid),
+        jwt.encode(provider.claims(), jwt.Key.load(stranger.key, "ES256"), headers=kid | {"jwk": stranger.public}),
         "not a token",
     )
     assert {await exchange(world, one) for one in invalid} == {"InvalidIdentityToken"}
