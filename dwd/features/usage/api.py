@@ -11,21 +11,24 @@ from dwd.api.admin.profiles import resolve_scheme
 from dwd.api.admin.rpc.base import Context
 from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
 from dwd.base import gates
-from dwd.base.errors import InvalidArgument, NotFound
-from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.errors import InvalidArgument, NotFound, Unavailable
+from dwd.base.ids import CONTROL_GROUP, GroupId, stamp_ms
 from dwd.base.policy import Policy
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.features.context import FeatureContext
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.migrations.commands import GetLedger, MigrationStage
 from dwd.meta.core.shard.queries import SumFolders
 from dwd.meta.core.shard.ranges import prefix_end
+from dwd.meta.core.shard.usage.schema import MIGRATION
 from dwd.meta.range_scan import next_folder_page
 from dwd.meta.trash.client import Trash
-from dwd.meta.usage import iter_bucket_usage
+from dwd.meta.usage import group_buckets_by_shard, iter_bucket_usage
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import usage_pb2 as pb
 from dwd.pb.admin.v1 import usage_pb2_grpc
+from dwd.runtime.concurrency import map_concurrent
 
 BUCKETS_PER_PAGE = 10_000
 
@@ -38,20 +41,24 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         await self._require_counters()
         peer = peer_of(context)
         scope = scope_of(self._meta.view, peer.name, peer.key)
-        rows = [self._find_bucket(request.bucket, scope)] if request.bucket else await self._list_buckets(request.after)
+        if request.bucket:
+            rows = [self._find_bucket(request.bucket, scope)]
+        else:
+            rows = await self._list_buckets(request.after, scope)
         buckets = {row.name: row for row in rows}
         trash = await Trash(self._meta, self._context.clock).totals(request.bucket)
-        names = sorted(name for name in {*buckets, *(total.bucket for total in trash)} if name > request.after)
+        trashed = (total.bucket for total in trash if is_bucket_in_scope(scope, total.bucket))
+        names = sorted(name for name in {*buckets, *trashed} if name > request.after)
         page = pb.UsagePage(next_after=names[BUCKETS_PER_PAGE - 1] if len(names) > BUCKETS_PER_PAGE else "")
         entries = {
             name: page.entries.add(name=name, created_unix_ms=stamp_ms(buckets[name].created) if name in buckets else 0)
             for name in names[:BUCKETS_PER_PAGE]
-            if is_bucket_in_scope(scope, name)
         }
         for total in trash:
             if total.bucket in entries:
                 entries[total.bucket].deleted += total.entries
                 entries[total.bucket].deleted_bytes += total.size
+        await map_concurrent(group_buckets_by_shard(self._meta, entries), self._require_backfill)
         await self._add_counters(entries, buckets)
         return page
 
@@ -74,16 +81,24 @@ class DiskUsageServicer(usage_pb2_grpc.DiskUsageServicer):
         if self._meta.version(CONTROL_GROUP) < gates.OLD_VERSION_COUNTS:
             raise version_needed_error("`dwctl du`", gates.OLD_VERSION_COUNTS)
 
+    async def _require_backfill(self, group: GroupId) -> None:
+        """Raises Unavailable until the shard has counted its old versions. It starts after the control group."""
+        ledger = await self._meta.read_group(group, GetLedger(), deadline=self._context.deadline())
+        is_counting = any(row.number == MIGRATION.number and row.stage != MigrationStage.DONE for row in ledger.rows)
+        if is_counting or ledger.version < MIGRATION.version:
+            message = f"shard {group} is still counting its old versions after the upgrade"
+            raise Unavailable("usage.counting", message, hint="see `dwctl upgrade migrations`, and try again later")
+
     def _find_bucket(self, name: str, scope: Sequence[str] = ()) -> BucketRow:
         if (row := self._meta.view.bucket(name)) is None or not is_bucket_in_scope(scope, name):
             raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl du`")
         return row
 
-    async def _list_buckets(self, after: str) -> list[BucketRow]:
+    async def _list_buckets(self, after: str, scope: Sequence[str]) -> list[BucketRow]:
         """Returns more buckets than fit on a page, unless these are the last."""
         rows: list[BucketRow] = []
         for page in self._meta.view.iter_bucket_pages(after=after):
-            rows += page
+            rows += (row for row in page if is_bucket_in_scope(scope, row.name))
             if len(rows) > BUCKETS_PER_PAGE:
                 break
             await asyncio.sleep(0)
