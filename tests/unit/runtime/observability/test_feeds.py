@@ -14,9 +14,10 @@ import structlog
 from dwd.api.admin.rpc.feeds.local import read_local_feed
 from dwd.api.iam.minio.rpc import trace_route
 from dwd.api.s3.telemetry import AccessRecord, record_request
-from dwd.base.errors import Busy
+from dwd.base.errors import Busy, PermissionDenied
 from dwd.base.feed_gaps import describe_gaps
 from dwd.base.redaction import REDACTED
+from dwd.meta.core.control.iam.details import IAM_API
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.observability import logs, recent_lines, sampling, tracing, watched_requests
 from dwd.runtime.observability.recent_lines import Batch, RecentLines
@@ -149,3 +150,23 @@ def test_trace_for_mc_escapes_the_name_that_an_identity_provider_gave() -> None:
     page = pb.FeedPage(requests=[pb.TracedRequest(interface="s3", unix_ms=1, user="oidc/corp/\x1b[2J")])
     (entry,) = trace_route._describe_page(page, {}, 0)
     assert entry["custom"] == {"user": "oidc/corp/\\x1b[2J"}
+
+
+@pytest.mark.parametrize(
+    ("user", "is_admin", "is_stand_in", "is_session"),
+    [
+        ("ann", True, True, False),
+        ("admin", False, True, False),
+        ("admin", True, False, False),
+        ("admin", True, True, True),
+    ],
+)
+def test_mc_may_not_trace_without_the_root_key_of_a_stand_in(
+    monkeypatch: pytest.MonkeyPatch, user: str, *, is_admin: bool, is_stand_in: bool, is_session: bool
+) -> None:
+    monkeypatch.setattr("dwd.api.iam.access.find_parent", Mock(return_value=""))
+    context = Mock(**{"meta.view.iam_attributes.return_value": {IAM_API: ""}})
+    context.meta.view.find_record.return_value = Mock() if is_stand_in else None
+    credential = Mock(caller=Mock(user=user, admin=is_admin), session=Mock() if is_session else None)
+    with pytest.raises(PermissionDenied, match="sessions" if is_session else "only the root key"):
+        run_mortally(trace_route.open_trace(context, Mock(), credential))
