@@ -87,6 +87,9 @@ class Peers:
 @pytest.fixture
 async def peers(world: World, handlers: Handlers, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Peers]:
     monkeypatch.setattr(channels_module, "REFUSED_SECONDS", 60)
+    # Each refused process makes one full collection. Here they share an event loop, so freeze the heap as they do.
+    gc.collect()
+    gc.freeze()
     gc.disable()  # a refused connection must not wait for the collector
     yield (made := Peers(world, handlers))
     gc.enable()
