@@ -22,6 +22,7 @@ from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB, format_bytes
 from dwd.base.user_files import decode, read_bytes
 from dwd.base.zip_files import UnsupportedArchive, open_zip
+from dwd.runtime import portable
 
 BYTES_MAX = 256 * MIB
 """The maximum unpacked size of an export."""
@@ -172,7 +173,7 @@ def _require_text(value: object) -> str:
 def _read_files(path: Path) -> dict[PurePosixPath, str]:
     """Reads an export's JSON and XML files from a ZIP archive or an unpacked directory, at any depth."""
     if path.is_dir():
-        paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if file.is_file()}
+        paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if portable.is_file(file)}
         _require_within_size_limit(sum(file.stat().st_size for file in paths.values()))
         exported = {name: file for name, file in paths.items() if _is_export_file(name)}
         return {name: _decode_file(read_bytes(file, bytes_max=BYTES_MAX)) for name, file in exported.items()}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import stat
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -152,7 +153,13 @@ def read_source(source: user_files.Source, bytes_max: int = 4 * CONTENT_BYTES_MA
 def _list_folder(folder: Path) -> Iterator[Path]:
     """Yields cluster files recursively. Skips hidden names, such as .github and a mounted ConfigMap's ..data."""
     for path in sorted(path for path in folder.iterdir() if not path.name.startswith(".")):
-        if path.is_dir():
+        try:
+            is_folder = stat.S_ISDIR(path.stat().st_mode)  # `is_dir` would hide an error, and with it a whole folder
+        except FileNotFoundError:  # a dangling link
+            is_folder = False
+        except OSError as error:
+            raise build_config_error(str(path), str(error.strerror), "check the path and the file") from None
+        if is_folder:
             yield from _list_folder(path)
         elif path.suffix.lower() in _SUFFIXES:
             yield path

@@ -73,7 +73,7 @@ class Summary:
 def list_directories(files: Files, root: Path) -> list[Path]:
     """Returns the directories that have later changes, whether dismissed or not, oldest first."""
     directories = [root / name for name in sorted(files.list(root))] if files.exists(root) else []
-    return [path for path in directories if path.is_dir() and any(files.exists(path / n) for n in (MARK, SUMMARY))]
+    return [path for path in directories if any(files.exists(path / n) for n in (MARK, SUMMARY))]
 
 
 def list_marked(files: Files, root: Path) -> list[Path]:
