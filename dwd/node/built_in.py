@@ -15,7 +15,6 @@ BUILT_IN = Feature(
     services=BUILT_IN_SERVICES,
     settings=(*BUILT_IN_SETTINGS, *NODE_SETTINGS.values()),
     admin_only=tuple(NODE_SETTINGS),
-    removes_protection=dict.fromkeys(NODE_SETTINGS, False),
     jobs=(
         JobSpec("authority.drop", ADMINS, _JOBS),
         JobSpec("authority.rotate", ADMINS, _JOBS),

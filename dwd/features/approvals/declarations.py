@@ -95,6 +95,12 @@ sql.queue_time sql.rows sql.sandbox_required sql.scanned_bytes sql.slots sql.tem
 sql.user_slots sql.watch.answer sql.watch.failures storage_class.DEEP_ARCHIVE storage_class.EXPRESS_ONEZONE
 storage_class.GLACIER storage_class.GLACIER_IR storage_class.INTELLIGENT_TIERING storage_class.ONEZONE_IA
 storage_class.OUTPOSTS storage_class.REDUCED_REDUNDANCY storage_class.SNOW storage_class.STANDARD_IA version_max
+blocks.layout_settle_seconds blocks.read_balance blocks.small_block_bytes console.enabled gc.deletes_per_second
+limits.client_idle_seconds limits.head_seconds limits.queue_seconds limits.stalled_bytes_per_second
+postgres.infer_parameter_types raft.election_ticks raft.hand_over_seconds raft.heartbeat_ticks raft.hibernate_seconds
+raft.relay_above raft.relay_fan_out raft.snapshot_entries raft.thrifty raft.tick_ms raft.trailing_entries rest.burst
+rest.requests_per_second s3.any_region s3.bundled_bytes_max s3.burst s3.domain s3.header_line_bytes_max
+s3.inline_bytes_max s3.other_domains s3.public_url s3.region s3.requests_per_second s3.website_domain
 """)
 """The switches of frameworks change only through methods, which are judged."""
 

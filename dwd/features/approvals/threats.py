@@ -65,6 +65,7 @@ _RECOVERY_RULES = ("Backup", "BucketEmptied", "MetadataCopy", "Trash")
 """How the names of the alert rules begin which report that data may not be recoverable."""
 _SILENT_ANSWERS = ("off", "note")
 _ONE_NODE_MODES = ("off", "auto", "on")
+_SIGNATURE_V2_MODES = ("false", "auto", "true")
 _GOALS = ("none", "device", "node", "rack", "zone")
 
 Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]
@@ -77,7 +78,7 @@ SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
 """The settings that protect data, each with a test of whether a change weakens it."""
 OPERATING_SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
     **dict.fromkeys(("audit.objects", "backup.verify_budget", "objects.default_encryption", "security.monitor"), gt),
-    **dict.fromkeys(("heal.deadline", "heal.exposure_minutes", "scrub.period"), lt),
+    **dict.fromkeys(("blocks.dead_after_seconds", "heal.deadline", "heal.exposure_minutes", "scrub.period"), lt),
     **dict.fromkeys(("security.mass_delete.limit", "security.ransomware.limit"), lt),
     **dict.fromkeys(("heal.pace", "scrub.yearly_budget"), lambda before, after: (after or inf) < (before or inf)),
     **dict.fromkeys(
@@ -89,6 +90,21 @@ OPERATING_SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
     "survival.goal": lambda before, after: _GOALS.index(after) < _GOALS.index(before),
 }
 """The same for the settings that an overloaded or damaged cluster may need weakened at once. They never wait."""
+NODE_SAFEGUARDS: Mapping[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("s3.customer_keys_over_http", "s3.public_metrics", "s3.uploads_without_hash"), lt),
+    **dict.fromkeys(("console.users", "raft.lease_reads", "tls.s3_plain_too"), lt),
+    **dict.fromkeys(("identity.certificate_minutes", "identity.operator_certificate_minutes"), lt),
+    **dict.fromkeys(("console.idle_minutes", "postgres.idle_minutes", "s3.bucket_log_seconds"), lt),
+    **dict.fromkeys(("blocks.layout_retire_seconds", "gc.orphan_grace_seconds", "s3.proxy_protocol"), gt),
+    "s3.signature_v2": lambda before, after: (
+        _SIGNATURE_V2_MODES.index(after.value) > _SIGNATURE_V2_MODES.index(before.value)
+    ),
+    "s3.trusted_proxies": lambda before, after: any(
+        not any(new.version == old.version and new.subnet_of(old) for old in before) for new in after
+    ),
+    "tls.s3_certificate_id": lambda _, after: not after,
+}
+"""The same for the node settings that guard access or data. They wait and alert only while a delay is set."""
 
 
 async def assess(context: FeatureContext, request: Request, change: Change | None) -> Threat | None:
@@ -181,8 +197,9 @@ def _assess_replication(context: FeatureContext, bucket: str, before: Replicatio
 async def _assess_settings(context: FeatureContext, proposal: Proposal) -> Threat | None:
     weakened = dict(_list_weakened_settings(proposal))
     weakened |= dict.fromkeys(await list_shortened_periods(context, proposal), Treatment.DESTRUCTIVE)
-    for treatment in (Treatment.DESTRUCTIVE, URGENT):
-        if changes := sorted(change for change in weakened if weakened[change] is treatment):
+    for treatment in (Treatment.DESTRUCTIVE, BYPASS, URGENT):
+        if treatment in weakened.values():  # an approval must name every change that waits for it
+            changes = sorted(change for change in weakened if weakened[change] in {treatment, BYPASS})
             return Threat(f"set {', '.join(changes)}", treatment=treatment)
     return None
 
@@ -200,6 +217,8 @@ def _judge_setting(name: str, before: object, after: object) -> Treatment | None
         return Treatment.DESTRUCTIVE if SETTINGS[name](before, after) else None
     if name in OPERATING_SETTINGS:
         return URGENT if OPERATING_SETTINGS[name](before, after) else None
+    if name in NODE_SAFEGUARDS:
+        return BYPASS if NODE_SAFEGUARDS[name](before, after) else None
     return find_declared_treatment(name)
 
 

@@ -40,6 +40,7 @@ def test_every_change_is_classified() -> None:
     changes |= {job.name for feature in features for job in feature.jobs}
     changes |= {setting.name for feature in features for setting in feature.settings}
     classified = [*threats.METHODS, *threats.JOBS, *threats.SETTINGS, *threats.OPERATING_SETTINGS, *HARMLESS]
+    classified += threats.NODE_SAFEGUARDS
     classified += [name for feature in features for name in feature.removes_protection]
     assert changes - set(classified) == set(), "add these to threats.py or declarations.py in dwd/features/approvals"
     assert sorted(classified) == sorted(changes)
@@ -112,6 +113,25 @@ async def assess_settings(stored: dict[str, str], edits: dict[str, str]):
 async def test_operating_setting_is_reported_only_when_weakened(key, strong, weak) -> None:
     assert (await assess_settings({key: strong}, {key: weak})).treatment is Treatment.URGENT
     assert await assess_settings({key: weak}, {key: strong}) is None
+
+
+@pytest.mark.parametrize(
+    ("key", "strong", "weak"),
+    [
+        ("s3.uploads_without_hash", "false", "true"),
+        ("s3.public_metrics", "false", "true"),
+        ("tls.s3_plain_too", "false", "true"),
+        ("tls.s3_certificate_id", "a" * 16, "none"),
+        ("s3.trusted_proxies", "10.0.0.0/24", "10.0.0.0/8"),
+        ("s3.trusted_proxies", "10.0.0.1", "10.0.0.1,::1"),
+        ("s3.signature_v2", "auto", "true"),
+        ("gc.orphan_grace_seconds", "172800", "86400"),
+    ],
+)
+async def test_node_safeguard_waits_only_when_weakened(key, strong, weak) -> None:
+    assert (await assess_settings({key: strong}, {key: weak})).treatment is Treatment.BYPASS
+    assert await assess_settings({key: weak}, {key: strong}) is None
+    assert key in str(await assess_settings({key: strong}, {key: weak, "lifecycle.day_seconds": "60"}))
 
 
 @pytest.mark.parametrize(
