@@ -29,6 +29,7 @@ from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.features.context import FeatureContext
 from dwd.features.readiness import protection
 from dwd.features.readiness.connections import try_connections
+from dwd.features.readiness.node_settings import fetch_node_settings, find_setting_weaknesses
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.meta.core.control.queries import Topology
@@ -74,7 +75,10 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     sections[SECOND_FACTORS] = await collect_second_factors(context)
     sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
     status, alerts = await cluster_status(context), await alert_service(context).snapshot(nearby=True)
+    serving = [node.name for node in status.nodes if node.state == "up"]
+    noticed = tuple(row.name for row in node_settings if row.is_noticed)
     weaknesses = (
+        *find_setting_weaknesses(await fetch_node_settings(context, serving), noticed),
         *protection.find_cluster_weaknesses(status),
         *await _find_backup_weaknesses(context),
         *await _find_anchor_weaknesses(context),
@@ -89,7 +93,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
         free_bytes=status.usable_capacity.free_bytes,
         is_unavailable=status.health == "unavailable",
         weaknesses=weaknesses[: protection.WEAKNESSES_MAX],
-        noticed_settings=tuple(row.name for row in node_settings if row.is_noticed),
+        noticed_settings=noticed,
     )
 
 

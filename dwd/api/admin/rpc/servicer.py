@@ -87,7 +87,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await workers.set_worker(self._context, request)
 
     async def ListSettings(self, request: pb.ListSettingsRequest, context: Context) -> pb.ListSettingsReply:
-        return await list_settings(self._context, request)
+        return await list_node_settings(self._context, "" if request.local else request.node)
 
     async def CreateBucket(self, request: pb.CreateBucketRequest, context: Context) -> pb.Bucket:
         owner = await users.resolve_name(self._context, request.owner) or await users.find_first_admin(self._context)
@@ -284,13 +284,13 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await read_last_uses(self._context.meta, self._context.clock)
 
 
-async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:
+async def list_node_settings(context: AdminContext, name: str) -> pb.ListSettingsReply:
     """Lists the settings of the named node, or of this one.
 
     Raises NotFound for an unknown node, or Unavailable if the node does not respond.
     """
-    if not request.local and request.node:
-        node = resolve_node(context.meta.view.topology(), request.node).node
+    if name:
+        node = resolve_node(context.meta.view.topology(), name).node
         if node != context.node:
             stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
             local_request = pb.ListSettingsRequest(local=True)
