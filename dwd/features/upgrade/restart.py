@@ -38,10 +38,14 @@ BY = "the restart"
 
 @frozen
 class Order:
-    """The nodes to restart. With `forced`, a restart may interrupt clients."""
+    """The nodes to restart. With `forced`, the operator accepts the risks that exist at planning, but no later ones."""
 
     nodes: tuple[str, ...]
     forced: bool
+    risky: tuple[str, ...]
+    """The nodes whose restart the plan warns of."""
+    failures: tuple[str, ...]
+    """The nodes and devices that had failed at planning."""
 
 
 @frozen
@@ -71,13 +75,14 @@ class RestartKind(JobKind):
             raise SafetyRefused("node.unsafe", message, hint="start every node first, or name the nodes to restart")
         else:
             names = {name for name, node in snapshot.nodes.items() if node.needs_restart}
-        order = Order(nodes=tuple(sorted(names, key=natural_sort_key)), forced=force or len(snapshot.nodes) == 1)
-        warnings = [risk for name in order.nodes if (risk := await self._check_node(snapshot, name, force=force))]
+        nodes, failures = tuple(sorted(names, key=natural_sort_key)), _list_failures(snapshot)
+        risks = {name: risk for name in nodes if (risk := await self._check_node(snapshot, name, force=force))}
+        order = Order(nodes=nodes, forced=bool(risks or (force and failures)), risky=tuple(risks), failures=failures)
         line = f"restart {join_first_few(order.nodes)}" if names else "no node needs a restart"
         return JobPlan(
             steps=("restart",),
             lines=(line + (", one at a time; a node that does not return stops the job" if len(names) > 1 else ""),),
-            warnings=tuple(warnings),
+            warnings=tuple(risks.values()),
             total=len(names),
             unit="nodes",
             details=to_json(order),
@@ -162,13 +167,15 @@ class NodeRestarter(StagedRestart):
         return None
 
     async def _explain_unsafe(self, snapshot: ClusterSnapshot, node: NodeSnapshot) -> str:
-        if self._order.forced:  # the plan has shown what stopping this node costs
-            return ""
-        cluster, going = self._context.cluster, [node.row.node]
-        why = explain_unsettled(snapshot)
-        if not why and snapshot.may_lack_fragments:
-            why = await cluster.explain_missing_fragments(going)
-        why = why or "; ".join(await cluster.list_interruptions(going))
+        cluster, going, order = self._context.cluster, [node.row.node], self._order
+        if order.forced:
+            why = "; ".join(failure for failure in _list_failures(snapshot) if failure not in order.failures)
+        else:
+            why = explain_unsettled(snapshot)
+        if node.name not in order.risky:
+            if not why and snapshot.may_lack_fragments:
+                why = await cluster.explain_missing_fragments(going)
+            why = why or "; ".join(await cluster.list_interruptions(going))
         return why and f"cannot restart {node.name}: {why}"
 
     async def _request_switch(
@@ -209,3 +216,8 @@ class NodeRestarter(StagedRestart):
     async def _save_cursor(self, cursor: Cursor) -> None:
         await self._job.report(done=cursor.index, total=len(self._order.nodes), cursor=to_json(cursor), flush=True)
         self._cursor = cursor
+
+
+def _list_failures(snapshot: ClusterSnapshot) -> tuple[str, ...]:
+    faults = (fault for node in snapshot.nodes.values() for fault in node.faults)
+    return (*(f"no response from {name}" for name in snapshot.list_unresponsive()), *faults)

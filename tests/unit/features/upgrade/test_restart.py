@@ -89,3 +89,22 @@ async def test_nothing_restarts_with_invalid_settings_an_old_release_or_a_second
     await site.jobs.ask(job, JobWish.CANCEL, deadline=1e12)
     await site.cluster.over(job)
     assert (list_restarted(site), site.noticed()) == ([], set())
+
+
+@virtually
+async def test_force_does_not_cover_a_node_that_fails_after_the_plan() -> None:
+    for zones, down in (("abc", ()), ("abcde", ("n5",))):
+        site = make_site(zones)
+        for name in down:
+            site.power(name, on=False)
+        site.on_switch = lambda _, site=site: site.power("n3", on=False)
+        assert (await site.run(RESTART, force=True, nodes="n1,n2")).state is JobState.FAILED
+        assert list_restarted(site) == ["n1"]
+
+
+@virtually
+async def test_force_covers_the_risks_of_the_plan_for_every_node() -> None:
+    pair, degraded = make_site("ab"), make_site("abcde")
+    degraded.power("n5", on=False)
+    for site in (pair, degraded):
+        assert (await site.run(RESTART, force=True, nodes="n1,n2")).state is JobState.DONE
