@@ -30,6 +30,7 @@ OLD_VERSION_COUNTS = _gate(23, "Shards count noncurrent versions and delete mark
 REMOTE_OPTIONS = _gate(23, "Mirrors can leave out tags, and remotes can use a node's role.")
 NODE_SETTINGS = _gate(23, "The cluster stores node settings and S3 certificates.")
 ADDED_DEVICES = _gate(23, "dwctl can add disks to a running node, and restart nodes.")
+OPENED_NODES = _gate(23, "dwctl can open a store of one node to other nodes.")
 CLUSTER_NAMES = _gate(23, "A cluster can be renamed.")
 
 # Series 1.5

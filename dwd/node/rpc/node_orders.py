@@ -8,9 +8,11 @@ import socket
 from pathlib import Path
 
 from dwd.api.admin.rpc.base import Context
+from dwd.base import gates
 from dwd.base.errors import Conflict
-from dwd.base.ids import DeviceId, hex_id, parse_hex_id
+from dwd.base.ids import CONTROL_GROUP, DeviceId, hex_id, parse_hex_id
 from dwd.features.context import FeatureContext
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.net.http.reserved_port import keep_port
 from dwd.node.blocks.device_adder import DeviceAdder
 from dwd.node.blocks.device_monitor import DeviceMonitor
@@ -49,6 +51,8 @@ class NodeOrdersServicer:
     async def OpenNode(self, request: admin_pb2.OpenNodeRequest, _: Context) -> admin_pb2.OpenNodeReply:
         settings, restart = self._context.get(NodeContext).settings, self._context.get(Restart)
         if values := list_open_values(settings, parse_reachable_address(request.address, settings.listen.grpc.port)):
+            if self._context.meta.version(CONTROL_GROUP) < gates.OPENED_NODES:  # a rollback would lose the addresses
+                raise version_needed_error("opening a node", gates.OPENED_NODES)
             if self._context.meta.view.topology().nodes[1:]:
                 hint = "change [listen] in the node's dwd.toml, and run `dwctl node restart NODE`"
                 raise Conflict("node.not_alone", "the store already has several nodes", hint=hint)
