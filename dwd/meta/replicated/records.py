@@ -106,9 +106,8 @@ class RecordKind[V]:
         former = self.former.read(view, name) if self.former else Stored()
         if (row := view.find_record(self.build_path(name))) is None:
             return Stored(), former
-        values = tuple(line for line in row.body.splitlines() if not line.startswith(SECRET_LINE))
         open_secret = partial(open_record_secret, row) if row.sealed else None
-        return Stored(values=values, revision=row.revision, open_secret=open_secret), former
+        return Stored(values=split_values(row.body), revision=row.revision, open_secret=open_secret), former
 
     def combine(self, record: Stored, former: Stored) -> Stored:
         return self.former.combine(record, former) if self.former else record
@@ -188,6 +187,10 @@ class ReplicatedRecords[V]:
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+def split_values(body: bytes) -> tuple[bytes, ...]:
+    return tuple(line for line in body.splitlines() if not line.startswith(SECRET_LINE))
 
 
 def seal_record_secret(ring: Keyring, path: str, secret: bytes) -> bytes:

@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
+from dwd.api.admin.s3_certificates import CERTIFICATE_ID, S3_CERTIFICATES
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base import gates
 from dwd.base.errors import InvalidArgument, SafetyRefused
@@ -57,9 +58,12 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.iam.entities import CREATED, GENERATION, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.replicated.records import Stored, split_values
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.vault import is_in_vault
+from dwd.net.pki.host_names import explain_invalid_period
+from dwd.net.pki.peers import load_certificate
 from dwd.objects.access.deleted_names import remove_grants
 from dwd.objects.access.owner_grant import is_created_only
 from dwd.objects.access.principals import ROLE
@@ -393,7 +397,9 @@ class Settings:
         for name, value in self._filter_restorable(control.settings):
             if (name in classes or _is_node_setting(name)) and self._view.topology().setting(name):
                 continue  # this cluster's clients may rely on its own value, such as a newer certificate
-            if name in classes and is_remote_tier(value):
+            if name == CERTIFICATE_ID and (cause := self._explain_unusable_certificate(control, value)):
+                self.notes.append(f"{name} is LEFT OUT, because {cause}; run `dwctl certificate set`")
+            elif name in classes and is_remote_tier(value):
                 self.notes.append(
                     f"{name} falls back to this cluster's devices: its remote tier belongs to the original cluster"
                 )
@@ -402,6 +408,13 @@ class Settings:
             else:
                 edits.append(SettingEdit(key=name, value=value))
         yield from self._plan_settings_change(edits)
+
+    def _explain_unusable_certificate(self, control: SavedControl, name: str) -> str:
+        bodies = {record.path: record.body for record in control.records.records} if control.records else {}
+        saved = S3_CERTIFICATES.decode(Stored(values=split_values(bodies.get(S3_CERTIFICATES.build_path(name), b""))))
+        if saved is None:
+            return "the backup has no such certificate"
+        return explain_invalid_period(load_certificate(saved.chain.encode()), self._dr.clock.unix_ms())
 
     def _restore_bucket_settings(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
