@@ -15,7 +15,8 @@ from dwd.base.escaping import escape_invisible
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-_SECRET = re.compile(r"secret|token|identity|password|credential")
+_SECRET = re.compile(r"secret|token|identity|password|credential|private_key|^chain$")
+"""The fields that may hold a secret. One file may hold both a certificate chain and its key."""
 
 
 class Withheld(Exception):

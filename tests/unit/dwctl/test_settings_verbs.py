@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from dwctl.dry_run import Withheld, stop_if_dry_run
+from dwctl.invocation import Invocation, use_invocation
 from dwd.base.errors import Conflict
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import settings_pb2 as pb
@@ -101,6 +103,12 @@ def test_certificate_is_stored_only_after_the_confirmation(dwctl: Dwctl, node: N
     assert dwctl("certificate", "set", str(file), str(file), "--yes").code == 0
     assert node.changed == ["StoreTlsCertificate", "ChangeSettings"]
     assert (node.asked[-2][1].dry_run, node.asked[-1][1].if_version) == (False, 4)
+
+
+def test_dry_run_shows_no_key_of_a_certificate() -> None:
+    with use_invocation(Invocation(dry_run=True)), pytest.raises(Withheld) as withheld:
+        stop_if_dry_run(pb.StoreTlsCertificateRequest(chain="a chain and its key", private_key="its key"))
+    assert withheld.value.details == {"chain": "(not shown)", "private_key": "(not shown)"}
 
 
 def test_no_node_is_invited_while_the_certificate_is_only_in_files(dwctl: Dwctl, node: Node) -> None:
