@@ -196,7 +196,7 @@ def save_discovered_nodes(
     if context.token is not None:
         found = ()  # nodes report only addresses that require client certificates
     rows = {row["id"]: dict(row) for row in context.document["nodes"]}
-    if current_invocation().dry_run or "" in rows:  # `dev up` is still writing a file with an empty ID
+    if not current_invocation().may_save_context or "" in rows:  # `dev up` is still writing a file with an empty ID
         return False
     for node in found:
         known = rows.setdefault(node.id, {"id": node.id, "data_dir": ""})
@@ -223,7 +223,7 @@ def save_store_name(context: ClusterContext, cluster: str, region: str) -> Clust
     with suppress(OSError, DwError):
         document = read_cluster(context.path).document
         is_complete = all(row["id"] for row in document["nodes"])  # otherwise `dev up` is still writing the file
-        if is_complete and not current_invocation().dry_run:
+        if is_complete and current_invocation().may_save_context:
             write_atomically(context.path, json.dumps({**document, **names}, indent=2) + "\n", mode=0o600)
     return replace(context, document={**context.document, **names})
 

@@ -36,6 +36,8 @@ class Invocation:
     """Whether CSV cells that look like spreadsheet formulas are left unescaped, for programs to read."""
     dry_run: bool = False
     """Whether to stop before the first change. It applies to commands without their own dry run."""
+    own_dry_run: bool = False
+    """Whether --dry-run was given to a command that has its own dry run."""
     plan: str = ""
     """The value of --plan: the hash or file of a job plan. If set, a job may start only with that plan."""
     timeout_seconds: float = math.inf
@@ -52,6 +54,10 @@ class Invocation:
     """The warnings about node releases that were already printed, so that reconnecting does not repeat them."""
     name_store: Callable[[], str] = str
     """Returns the name of the store that the command acts on, for prompts. It is empty for a local command."""
+
+    @property
+    def may_save_context(self) -> bool:
+        return not (self.dry_run or self.own_dry_run)
 
     def deadline(self, otherwise_seconds: float = math.inf) -> float:
         """Returns the monotonic deadline for a wait that starts now, using --timeout if it was given."""

@@ -79,6 +79,7 @@ def add_shared_options(verb: str, command: Any) -> None:
                 "dwctl.usage", "--plan is empty", hint="specify a plan; check for an unset shell variable"
             )
         invocation = _build_invocation(verb, shared, as_json=given.get("as_json", False))
+        invocation.own_dry_run = given.get("dry_run", False)
         sink = Output(as_json=invocation.form is not Form.PEOPLE)
         if "as_json" in given:
             given["as_json"] = sink.as_json

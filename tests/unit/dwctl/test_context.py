@@ -110,6 +110,20 @@ def test_dry_run_saves_nothing_that_it_learns(cluster: Path) -> None:
     assert cluster.read_text() == text
 
 
+@pytest.mark.parametrize("line", ["node restart n1", "device add n1 /srv/disk2", "settings set heal.pace auto"])
+def test_own_dry_run_of_a_command_saves_nothing(dwctl, cluster: Path, monkeypatch, line: str) -> None:
+    def connect(chosen: context.ClusterContext) -> None:
+        context.save_discovered_nodes(chosen, [replace(chosen.nodes[0], grpc="127.0.0.1:9")])
+        context.save_store_name(chosen, "renamed", "eu")
+        raise NotFound("test.connected", "the test ends here")
+
+    monkeypatch.setattr("dwctl.session.connected", connect)
+    monkeypatch.setenv("DWCTL_CLUSTER", str(cluster))
+    text = cluster.read_text()
+    assert "the test ends here" in dwctl(*line.split(), "--dry-run").err
+    assert cluster.read_text() == text
+
+
 def test_nodes_that_joined_are_learned_and_none_is_forgotten(cluster: Path) -> None:
     before = context.read_cluster(cluster)
     first = before.nodes[0]
