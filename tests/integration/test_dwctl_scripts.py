@@ -19,7 +19,7 @@ from tests.support.daemons.harness import Cluster, Ran, run, until
 
 pytestmark = pytest.mark.integration
 Dwctl = Callable[..., Ran]
-ENDLESS_OR_SLOW = frozenset({"top", "doctor", "debug bundle", "debug perf"})
+ENDLESS_OR_SLOW = frozenset({"top", "trace", "doctor", "debug bundle", "debug perf"})
 WITHOUT_SCHEMA = frozenset({"audit verify", "security scan"})
 
 
