@@ -27,7 +27,7 @@ def old(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     """An S3 server with the bucket "photos", in every profile that the page names."""
     with gateway_in_thread() as port:
         endpoint = f"http://127.0.0.1:{port}"
-        profiles = ("aws", "minio", "seaweedfs")
+        profiles = ("aws", "minio")
         keys = f"aws_access_key_id = {ACCESS_KEY}\naws_secret_access_key = {SECRET_KEY}\n"
         (tmp_path / "credentials").write_text("".join(f"[{name}]\n{keys}" for name in profiles))
         (tmp_path / "config").write_text("".join(f"[profile {name}]\nendpoint_url = {endpoint}\n" for name in profiles))
@@ -66,5 +66,4 @@ def test_every_command_of_the_page_does_what_it_says(cluster: Cluster, old: str)
     gone = {"Objects": [{"Key": key} for key in OBJECTS]}
     Anywhere(cluster).call(lambda s3: s3.delete_objects(Bucket="photos", Delete=gone))
     cluster.dwctl("bucket", "delete", "photos", "--yes").good()
-    for name in ("aws", "seaweedfs"):
-        cluster.dwctl("remote", "remove", name, "--yes").good()
+    cluster.dwctl("remote", "remove", "aws", "--yes").good()

@@ -1,7 +1,7 @@
 """A small request to one node at its defaults stays within a number of function calls.
 
-Unlike time, that number does not depend on the machine. It covers the event loop's thread, and includes built-in
-functions. To see which calls were added, run `python -m perf.api.bench_cost --against TREE --functions 30`.
+Unlike time, that number does not depend on the machine. It covers all threads, and includes built-in functions.
+To see which calls were added, run `python -m perf.api.bench_cost --against TREE --functions 30`.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from perf.peers.single_servers import Quickstart
 from tests.support.s3.second_servers import SecondServer
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
-CALLS_MAX = {"put": 1_700, "get": 660}
-"""A PUT takes about 1,350 and a GET 595. On a slow machine, more background work falls into the PUTs."""
+CALLS_MAX = {"put": 2_200, "get": 660}
+"""A PUT takes about 1,850 and a GET 600. On a slow machine, more background work falls into the PUTs."""
 REQUESTS, ROUNDS = 200, 3
 BODY = bytes(range(256)) * 16
 

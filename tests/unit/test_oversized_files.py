@@ -64,7 +64,7 @@ def write_folder_of_aliases(path: Path) -> None:
 ALIASES = f"a: &a [{'0,' * 1000}]\nRules: ["
 FILES: dict[str, tuple[tuple[str, str], Writer, str]] = {
     "cluster file": (CLUSTER, repeat("buckets: [", "0,", 8_000_000, "]"), "limit of 3,000,000 values"),
-    "cluster file of brackets": (CLUSTER, repeat("buckets: ", "[", 16_000_000), "nested too deeply"),
+    "cluster file of brackets": (CLUSTER, repeat("buckets: ", "[", 16_000_000), "maximum nesting depth"),
     "cluster file of empty lines": (CLUSTER, repeat("a: b: c", "\n", 16_000_000), "invalid YAML"),
     "folder of cluster files": (CLUSTER, write_folder_of_aliases, "exceeds 3,000,000 values"),
     "entry on the node": (ENTRY, repeat('{"lifecycle": {"Rules": [', "0,", 500_000, "0]}}"), "100,000 values"),

@@ -19,6 +19,7 @@ from pathlib import Path
 from dwd.base.units import MIB
 from dwd.base.user_files import read_bytes
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
+from dwd.runtime import portable
 from dwd.runtime.config.paths import ADDED_DEVICES, Paths
 
 
@@ -27,7 +28,7 @@ def read_added_devices(paths: Paths, configured: Iterable[Path]) -> list[Path]:
     try:
         return _read_list(paths.identity)
     except FileNotFoundError:
-        return [] if paths.known_devices.exists() else find_added_devices(configured)
+        return [] if portable.exists(paths.known_devices) else find_added_devices(configured)
     except OSError, ValueError, TypeError, KeyError:
         return find_added_devices(configured)
 

@@ -114,6 +114,18 @@ def test_nothing_is_compiled_before_it_is_used() -> None:
     assert [inspect.isfunction(vars(kind)[name]) for name in ("__init__", "__repr__")] == [True, False]
 
 
+def test_members_are_generated_although_the_garbage_collector_runs_meanwhile(monkeypatch: pytest.MonkeyPatch) -> None:
+    def collect_after_vars(kind: type) -> object:
+        members = vars(kind)
+        del kind
+        gc.collect()
+        return members
+
+    kind = frozen(plain("a"))
+    monkeypatch.setattr("dwd.base.frozen.vars", collect_after_vars, raising=False)
+    assert [spec.name for spec in fields(kind)] == ["a"]
+
+
 def test_wrong_declaration_is_refused_when_its_fields_are_read() -> None:
     kind = frozen(plain("a", a=[]))
     with pytest.raises(ValueError, match="mutable default"):

@@ -61,6 +61,7 @@ OWN_ACTIONS = frozenset(
         "audit": "ActsLost ActsMayBeLost ReplicaWrong SealedRecordsLost SegmentExpired TrailRestarted",
         "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
         "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey RevokeOwnLink ShowCredentials",
+        "iam": "Trace",
         "kubernetes": "InvitePod",
         "ldap": "Sync",
         "node": "RecoverIdentity RestoreMetadata SetKeyFromVariables",
