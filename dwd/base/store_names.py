@@ -6,4 +6,4 @@ DEFAULT_REGION = "local"
 
 def format_store_name(cluster: str, region: str) -> str:
     """Returns a name such as "prod in eu", or only "prod" if the region is empty."""
-    return f"{cluster} in {region}" if region else cluster
+    return f"{cluster} in {region}" if region and region != cluster else cluster

@@ -219,7 +219,7 @@ def test_user_restores_files_from_the_trash(company, browser):
         folded.click()
     tab.get_by_label("Access key ID").fill(key["user"])
     tab.get_by_label("Secret").fill(key["key"])
-    press(tab, "Sign in")
+    tab.get_by_label("Secret").press("Enter")
     press(tab, "drafts", "link")
     press(tab, "Trash", "link")
     assert examine(tab, "user trash") == []

@@ -22,7 +22,7 @@ from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.region_loss import LossReport
 from dwd.regions.failover.core.trial_results import describe_age
-from dwd.regions.failover.readiness import Readiness, ReadinessMonitor
+from dwd.regions.failover.readiness import HURRIED_ASK_SECONDS, Readiness, ReadinessMonitor
 from dwd.regions.failover.waivers import override_catch_up, waive_refused_changes
 
 BUCKETS_LISTED_MAX = 3_000
@@ -44,7 +44,8 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         return _describe_readiness(await self._require_monitor().check(request.source, request.target))
 
     async def ShowRecentReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
-        return _describe_readiness(await self._require_monitor().check_recent(request.source, request.target))
+        monitor, source, target = self._require_monitor(), request.source, request.target
+        return _describe_readiness(await monitor.check_recent(source, target, seconds=HURRIED_ASK_SECONDS))
 
     def _require_monitor(self) -> ReadinessMonitor:
         if (monitor := self._context.regions.failover.readiness) is None:
