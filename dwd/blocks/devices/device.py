@@ -157,9 +157,11 @@ class Device:
         size = sum(len(f.content) for f in fragments)
         async with self._writing.hold(size, deadline=self._writing.deadline_after(CALL_SECONDS)):
             volumes = self._require_writable()
-            if self.space.record_write(size):  # a fast writer must not take the space that compaction needs
+            repair = all(f.is_repair for f in fragments)
+            if self.space.record_write(size, repair=repair):  # a fast writer must not take the room of compaction
                 self._looked_at = float("-inf")
-            await self._require_space(repair=all(f.is_repair for f in fragments))
+            await self._check_health()
+            self.space.require(repair=repair, size=size)
             self.fence.check(f.layout_epoch for f in fragments)
             self._repaired.update(f.key for f in fragments if f.is_repair and len(self._repaired) < REPAIRED_MAX)
             await self._run_append(volumes.put([(f.key, f.head, f.content) for f in fragments]))
@@ -354,10 +356,6 @@ class Device:
             raise
         finally:
             self.active -= 1
-
-    async def _require_space(self, *, repair: bool) -> None:
-        await self._check_health()
-        self.space.require(repair=repair)
 
     async def get_compaction_threshold(self) -> float:
         """Returns the share of live data below which a volume is worth compacting now."""

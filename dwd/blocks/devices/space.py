@@ -41,10 +41,10 @@ class Space:
             self._full_at = now
             _log.warning("device is full", device=hex_id(self._device), available_bytes=available, hint="add a device")
 
-    def record_write(self, size: int) -> bool:
-        """Counts a write. Returns whether those since the last measurement may have reached the reserve."""
+    def record_write(self, size: int, *, repair: bool) -> bool:
+        """Counts a write. Returns whether those since the last measurement may have reached the reserve for it."""
         self._written += size
-        return 0 <= self.available - self.reserve < self._written
+        return 0 <= self.available - self._get_reserve(repair=repair) < self._written
 
     @property
     def reserve(self) -> int:
@@ -55,11 +55,17 @@ class Space:
         """Returns how long the device has been full for clients, or None if it is not."""
         return None if self._full_at is None else now - self._full_at
 
-    def require(self, *, repair: bool) -> None:
-        """Raises NoSpace if free space is below the reserve for this kind of write."""
-        if self.available < (self._sizes(self.total).repair if repair else self.reserve):
+    def require(self, *, repair: bool, size: int = 0) -> None:
+        """Raises NoSpace if free space is below the reserve for this kind of write.
+
+        A repair must leave its reserve whole, because a device without room to compact never gains space again.
+        """
+        if self.available - (max(size, self._written) if repair else 0) < self._get_reserve(repair=repair):
             raise NoSpace(
                 "blocks.device_full",
                 f"device {hex_id(self._device)} is full: only reserved space is left",
                 available_bytes=self.available,
             )
+
+    def _get_reserve(self, *, repair: bool) -> int:
+        return self._sizes(self.total).repair if repair else self.reserve

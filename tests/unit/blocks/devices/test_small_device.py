@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from unittest.mock import patch
 
@@ -11,9 +12,10 @@ import pytest
 
 from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import DwError, NoSpace, NotFound
 from dwd.base.ids import LayoutEpoch
 from dwd.base.units import GIB, MIB
+from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.devices.volumes.compaction import choose_sparse_volume, compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
@@ -28,7 +30,7 @@ from dwd.blocks.devices.volumes.sizes import (
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.support.blocks.small_device import PROFILE, SmallDevice, key
+from tests.support.blocks.small_device import PROFILE, SmallDevice, fragment, key
 from tests.support.fakes.memory_blocks import SeededRng
 from tests.support.sampling import by_form
 
@@ -222,3 +224,13 @@ def framed(number: int) -> tuple[FragmentKey, bytes, bytes]:
         pages=page_checksums(FEW),
     )
     return key(number), head, FEW
+
+
+async def test_fast_repairs_leave_the_room_that_compaction_needs(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        await small.fill(CONTENT)
+        with patch("dwd.blocks.devices.device.LOOK_SECONDS", 3_600), suppress(NoSpace):
+            for number in range(10_000, 11_000):
+                await small.device.put([fragment(small.device, number, CONTENT, Purpose.REPAIR)])
+        sizes = DeviceOptions().sizes(128 * MIB)
+        assert small.files.free_bytes(small.path)[0] >= sizes.repair - sizes.allocate_bytes
