@@ -6,6 +6,7 @@ Source: MinIO's handlers ExportIAM and ExportBucketMetadataHandler, as of its re
 from __future__ import annotations
 
 import json
+import stat
 import zipfile
 import zlib
 from collections.abc import Iterator, Mapping
@@ -22,7 +23,6 @@ from dwd.base.parse_limits import count_values
 from dwd.base.units import MIB, format_bytes
 from dwd.base.user_files import decode, read_bytes
 from dwd.base.zip_files import UnsupportedArchive, open_zip
-from dwd.runtime import portable
 
 BYTES_MAX = 256 * MIB
 """The maximum unpacked size of an export."""
@@ -173,7 +173,7 @@ def _require_text(value: object) -> str:
 def _read_files(path: Path) -> dict[PurePosixPath, str]:
     """Reads an export's JSON and XML files from a ZIP archive or an unpacked directory, at any depth."""
     if path.is_dir():
-        paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if portable.is_file(file)}
+        paths = {PurePosixPath(file): file for file in _list_files(path.resolve())}
         _require_within_size_limit(sum(file.stat().st_size for file in paths.values()))
         exported = {name: file for name, file in paths.items() if _is_export_file(name)}
         return {name: _decode_file(read_bytes(file, bytes_max=BYTES_MAX)) for name, file in exported.items()}
@@ -181,6 +181,15 @@ def _read_files(path: Path) -> dict[PurePosixPath, str]:
         members = {PurePosixPath(file.filename.replace("\\", "/")): file for file in archive.infolist()}
         _require_within_size_limit(sum(file.file_size for file in members.values()))
         return {name: _read_member(archive, file) for name, file in members.items() if _is_export_file(name)}
+
+
+def _list_files(folder: Path) -> Iterator[Path]:
+    """Yields regular files at any depth. Raises OSError for an entry that cannot be examined, which `rglob` skips."""
+    for entry in folder.iterdir():
+        if stat.S_ISDIR(entry.lstat().st_mode):
+            yield from _list_files(entry)
+        elif stat.S_ISREG(entry.stat().st_mode):
+            yield entry
 
 
 def _read_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> str:
