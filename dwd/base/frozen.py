@@ -68,7 +68,7 @@ class _DeferredMember:
             member = _compile_init(self._kind)
         else:
             options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
-            template = dataclass(kw_only=self._kw_only, **options)(self._build_template_class())
+            template: type = dataclass(kw_only=self._kw_only, **options)(self._build_template_class())
             member = vars(template)[self._name]  # without a reference, the garbage collector could empty the class
         setattr(self._kind, self._name, member)
         return member.__get__(instance, owner) if isinstance(member, FunctionType) else member

@@ -124,7 +124,8 @@ class IpcClient:
         """
         now = self._clock.monotonic()
         seconds = CALL_SECONDS if deadline is None else deadline - now
-        with tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext() as span:
+        traced = tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext()
+        with traced as span:
             request = (_HEAD.pack(verb, subject, seconds, span is not None), payload)
             until = now + seconds + GRACE_SECONDS
             answer = await self._rpc.ask(request, size=count_bytes(request), deadline=until, tag=verb)

@@ -266,7 +266,8 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
     """
     labels: list[str] = []
     lacking: list[int] = []
-    async with open_target(to) if to else nullcontext() as target:
+    opening = open_target(to) if to else nullcontext()
+    async with opening as target:
         for volume in volumes:
             try:
                 async with _open_repository(str(volume), identity) as (repository, _):
