@@ -11,6 +11,7 @@ import pytest
 from dwd.base.errors import DwError, StorageFailed, Unavailable
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, NodeId
 from dwd.base.policy import Policy
+from dwd.base.units import GIB
 from dwd.blocks.core.breaker import FAILURES_MAX
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.fragments import PutFragment
@@ -188,9 +189,8 @@ async def test_a_block_is_made_whole_elsewhere_when_its_own_device_is_full(
         full = cluster.device(cluster.topology.layouts[-1].assigned_devices(block.block, 6)[2])
         await full.delete([FragmentKey(block.block, 2)])
         heal.catalogue.rows[block.block] = replace(block, missing=(2,))
-        monkeypatch.setattr(
-            type(cluster.files), "free_bytes", staticmethod(lambda path: (0, 100) if path == full.path else (50, 100))
-        )
+        free_bytes = staticmethod(lambda path: (0 if path == full.path else 50 * GIB, 100 * GIB))
+        monkeypatch.setattr(type(cluster.files), "free_bytes", free_bytes)
         full._looked_at = float("-inf")
         await heal.heal()
         row = heal.catalogue.rows[block.block]
