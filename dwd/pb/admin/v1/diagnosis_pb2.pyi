@@ -340,6 +340,8 @@ class FeedPage(_message.Message):
     ERROR_FIELD_NUMBER: _builtins.int
     ENDS_ROUND_FIELD_NUMBER: _builtins.int
     COMPLETE_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    HAS_DROPPED_LINES_FIELD_NUMBER: _builtins.int
+    HAS_SILENT_PROCESS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     missed: _builtins.int
     """The number of entries that were dropped before they could be read."""
@@ -349,7 +351,11 @@ class FeedPage(_message.Message):
     """Why the node did not answer."""
     ends_round: _builtins.bool
     complete_since_unix_ms: _builtins.int
-    """In a log's first page: of earlier lines, the node has at most the warnings."""
+    """In a log's first page: the node may lack earlier lines of the requested level."""
+    has_dropped_lines: _builtins.bool
+    """Whether it lacks them because its memory was full, rather than because it started then."""
+    has_silent_process: _builtins.bool
+    """Whether a child process did not answer in time, so that its entries may be missing."""
     @_builtins.property
     def requests(self) -> _containers.RepeatedCompositeFieldContainer[Global___TracedRequest]: ...
     @_builtins.property
@@ -368,10 +374,12 @@ class FeedPage(_message.Message):
         error: _builtins.str = ...,
         ends_round: _builtins.bool = ...,
         complete_since_unix_ms: _builtins.int = ...,
+        has_dropped_lines: _builtins.bool = ...,
+        has_silent_process: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete_since_unix_ms", b"complete_since_unix_ms", "cursor", b"cursor", "ends_round", b"ends_round", "error", b"error", "lines", b"lines", "missed", b"missed", "node", b"node", "requests", b"requests", "was_interrupted", b"was_interrupted"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete_since_unix_ms", b"complete_since_unix_ms", "cursor", b"cursor", "ends_round", b"ends_round", "error", b"error", "has_dropped_lines", b"has_dropped_lines", "has_silent_process", b"has_silent_process", "lines", b"lines", "missed", b"missed", "node", b"node", "requests", b"requests", "was_interrupted", b"was_interrupted"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

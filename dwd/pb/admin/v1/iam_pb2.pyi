@@ -581,6 +581,8 @@ class OidcProvider(_message.Message):
     SIGN_ON_FIELD_NUMBER: _builtins.int
     KEEP_AUTHORITY_FIELD_NUMBER: _builtins.int
     KEEP_KEY_SET_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     issuer: _builtins.str
     """The claim iss of its tokens. Its discovery document is fetched from there."""
@@ -592,6 +594,10 @@ class OidcProvider(_message.Message):
     """If `authority` is empty and the issuer is the same, the stored value stays."""
     keep_key_set: _builtins.bool
     """The same for `key_set`."""
+    sha256: _builtins.str
+    """Returned. It covers the settings other than sign_on."""
+    seen_sha256: _builtins.str
+    """The sha256 of the provider that this replaces, or "*" for any. Empty for a new provider."""
     @_builtins.property
     def audiences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """A token must name one of these in its claim aud."""
@@ -611,10 +617,12 @@ class OidcProvider(_message.Message):
         sign_on: Global___SignOn | None = ...,
         keep_authority: _builtins.bool | None = ...,
         keep_key_set: _builtins.bool | None = ...,
+        sha256: _builtins.str = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority", "_keep_key_set", b"_keep_key_set", "keep_authority", b"keep_authority", "keep_key_set", b"keep_key_set", "sign_on", b"sign_on"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority", "_keep_key_set", b"_keep_key_set", "audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "keep_authority", b"keep_authority", "keep_key_set", b"keep_key_set", "key_set", b"key_set", "name", b"name", "sign_on", b"sign_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority", "_keep_key_set", b"_keep_key_set", "audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "keep_authority", b"keep_authority", "keep_key_set", b"keep_key_set", "key_set", b"key_set", "name", b"name", "seen_sha256", b"seen_sha256", "sha256", b"sha256", "sign_on", b"sign_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__keep_authority: _TypeAlias = _typing.Literal["keep_authority"]  # noqa: Y015
     _WhichOneofArgType__keep_authority: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority"]  # noqa: Y015
@@ -638,6 +646,8 @@ class SignOn(_message.Message):
     CLIENT_SECRET_FIELD_NUMBER: _builtins.int
     SECOND_FACTORS_FIELD_NUMBER: _builtins.int
     KEEP_CLIENT_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the provider."""
     client_id: _builtins.str
@@ -646,6 +656,10 @@ class SignOn(_message.Message):
     """Only for a confidential client. It is never returned."""
     keep_client: _builtins.bool
     """If `client_secret` is empty and the client ID is the same, the stored secret stays."""
+    sha256: _builtins.str
+    """Returned. It covers the settings other than the client secret."""
+    seen_sha256: _builtins.str
+    """The sha256 of the settings that these replace, or "*" for any. Disabling needs none."""
     @_builtins.property
     def rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each has the form ROLE:CLAIM=PATTERN."""
@@ -668,10 +682,12 @@ class SignOn(_message.Message):
         client_secret: _builtins.str | None = ...,
         second_factors: _abc.Iterable[_builtins.str] | None = ...,
         keep_client: _builtins.bool | None = ...,
+        sha256: _builtins.str = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "_keep_client", b"_keep_client", "client_secret", b"client_secret", "keep_client", b"keep_client"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "_keep_client", b"_keep_client", "client_id", b"client_id", "client_secret", b"client_secret", "keep_client", b"keep_client", "name", b"name", "rules", b"rules", "scopes", b"scopes", "second_factors", b"second_factors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "_keep_client", b"_keep_client", "client_id", b"client_id", "client_secret", b"client_secret", "keep_client", b"keep_client", "name", b"name", "rules", b"rules", "scopes", b"scopes", "second_factors", b"second_factors", "seen_sha256", b"seen_sha256", "sha256", b"sha256"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__client_secret: _TypeAlias = _typing.Literal["client_secret"]  # noqa: Y015
     _WhichOneofArgType__client_secret: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret"]  # noqa: Y015

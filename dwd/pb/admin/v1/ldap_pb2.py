@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/ldap.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe3\x01\n\x0cLdapSettings\x12\x0f\n\x07servers\x18\x01 \x03(\t\x12\x0f\n\x07\x62ind_dn\x18\x02 \x01(\t\x12\x11\n\tuser_base\x18\x03 \x01(\t\x12\x12\n\ngroup_base\x18\x04 \x01(\t\x12\x13\n\x0buser_filter\x18\x05 \x01(\t\x12\x17\n\x0flogin_attribute\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x11\n\tplaintext\x18\x08 \x01(\x08\x12\x14\n\x0csync_seconds\x18\t \x01(\r\x12\x10\n\x08policies\x18\n \x03(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\"\xee\x01\n\nLdapStatus\x12\x12\n\nconfigured\x18\x01 \x01(\x08\x12,\n\x08settings\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x16\n\x0erules_outdated\x18\x04 \x01(\x08\x12\x12\n\nsync_error\x18\x05 \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x32\n\x0cmoved_groups\x18\x08 \x03(\x0b\x32\x1c.dwd.admin.v1.LdapMovedGroup\"/\n\x0eLdapMovedGroup\x12\x11\n\tmapped_dn\x18\x01 \x01(\t\x12\n\n\x02\x64n\x18\x02 \x01(\t\"\x10\n\x0eGetLdapRequest\"\x9f\x01\n\x0eSetLdapRequest\x12,\n\x08settings\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\x13\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01\x12\x0e\n\x06verify\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_secret\x18\x04 \x01(\x08\x12\x0e\n\x06rebind\x18\x05 \x03(\t\x12\x15\n\rverify_groups\x18\x06 \x03(\t\"\x13\n\x11\x44\x65leteLdapRequest\"%\n\x14SetLdapSignOnRequest\x12\r\n\x05rules\x18\x01 \x03(\t\"D\n\x0fTestLdapRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01H\x00\x88\x01\x01\x42\t\n\x07_secret\"8\n\x08LdapStep\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\t\"G\n\rTestLdapReply\x12%\n\x05steps\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.LdapStep\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x32\xf0\x03\n\x04Ldap\x12W\n\x07GetLdap\x12\x1c.dwd.admin.v1.GetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/ldap\x12Z\n\x07SetLdap\x12\x1c.dwd.admin.v1.SetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x17\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/ldap:\x01*\x12]\n\nDeleteLdap\x12\x1f.dwd.admin.v1.DeleteLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e*\x0c/api/v1/ldap\x12n\n\rSetLdapSignOn\x12\".dwd.admin.v1.SetLdapSignOnRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1f\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/ldap/sign-on:\x01*\x12\x64\n\x08TestLdap\x12\x1d.dwd.admin.v1.TestLdapRequest\x1a\x1b.dwd.admin.v1.TestLdapReply\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/ldap:test:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/ldap.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe3\x01\n\x0cLdapSettings\x12\x0f\n\x07servers\x18\x01 \x03(\t\x12\x0f\n\x07\x62ind_dn\x18\x02 \x01(\t\x12\x11\n\tuser_base\x18\x03 \x01(\t\x12\x12\n\ngroup_base\x18\x04 \x01(\t\x12\x13\n\x0buser_filter\x18\x05 \x01(\t\x12\x17\n\x0flogin_attribute\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x11\n\tplaintext\x18\x08 \x01(\x08\x12\x14\n\x0csync_seconds\x18\t \x01(\r\x12\x10\n\x08policies\x18\n \x03(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\"\xfe\x01\n\nLdapStatus\x12\x12\n\nconfigured\x18\x01 \x01(\x08\x12,\n\x08settings\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x16\n\x0erules_outdated\x18\x04 \x01(\x08\x12\x12\n\nsync_error\x18\x05 \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x32\n\x0cmoved_groups\x18\x08 \x03(\x0b\x32\x1c.dwd.admin.v1.LdapMovedGroup\x12\x0e\n\x06sha256\x18\t \x01(\t\"/\n\x0eLdapMovedGroup\x12\x11\n\tmapped_dn\x18\x01 \x01(\t\x12\n\n\x02\x64n\x18\x02 \x01(\t\"\x10\n\x0eGetLdapRequest\"\xb4\x01\n\x0eSetLdapRequest\x12,\n\x08settings\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\x13\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01\x12\x0e\n\x06verify\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_secret\x18\x04 \x01(\x08\x12\x0e\n\x06rebind\x18\x05 \x03(\t\x12\x15\n\rverify_groups\x18\x06 \x03(\t\x12\x13\n\x0bseen_sha256\x18\x07 \x01(\t\"\x13\n\x11\x44\x65leteLdapRequest\"%\n\x14SetLdapSignOnRequest\x12\r\n\x05rules\x18\x01 \x03(\t\"D\n\x0fTestLdapRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01H\x00\x88\x01\x01\x42\t\n\x07_secret\"8\n\x08LdapStep\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\t\"G\n\rTestLdapReply\x12%\n\x05steps\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.LdapStep\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x32\xf0\x03\n\x04Ldap\x12W\n\x07GetLdap\x12\x1c.dwd.admin.v1.GetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/ldap\x12Z\n\x07SetLdap\x12\x1c.dwd.admin.v1.SetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x17\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/ldap:\x01*\x12]\n\nDeleteLdap\x12\x1f.dwd.admin.v1.DeleteLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e*\x0c/api/v1/ldap\x12n\n\rSetLdapSignOn\x12\".dwd.admin.v1.SetLdapSignOnRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1f\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/ldap/sign-on:\x01*\x12\x64\n\x08TestLdap\x12\x1d.dwd.admin.v1.TestLdapRequest\x1a\x1b.dwd.admin.v1.TestLdapReply\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/ldap:test:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -49,23 +49,23 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LDAPSETTINGS']._serialized_start=72
   _globals['_LDAPSETTINGS']._serialized_end=299
   _globals['_LDAPSTATUS']._serialized_start=302
-  _globals['_LDAPSTATUS']._serialized_end=540
-  _globals['_LDAPMOVEDGROUP']._serialized_start=542
-  _globals['_LDAPMOVEDGROUP']._serialized_end=589
-  _globals['_GETLDAPREQUEST']._serialized_start=591
-  _globals['_GETLDAPREQUEST']._serialized_end=607
-  _globals['_SETLDAPREQUEST']._serialized_start=610
-  _globals['_SETLDAPREQUEST']._serialized_end=769
-  _globals['_DELETELDAPREQUEST']._serialized_start=771
-  _globals['_DELETELDAPREQUEST']._serialized_end=790
-  _globals['_SETLDAPSIGNONREQUEST']._serialized_start=792
-  _globals['_SETLDAPSIGNONREQUEST']._serialized_end=829
-  _globals['_TESTLDAPREQUEST']._serialized_start=831
-  _globals['_TESTLDAPREQUEST']._serialized_end=899
-  _globals['_LDAPSTEP']._serialized_start=901
-  _globals['_LDAPSTEP']._serialized_end=957
-  _globals['_TESTLDAPREPLY']._serialized_start=959
-  _globals['_TESTLDAPREPLY']._serialized_end=1030
-  _globals['_LDAP']._serialized_start=1033
-  _globals['_LDAP']._serialized_end=1529
+  _globals['_LDAPSTATUS']._serialized_end=556
+  _globals['_LDAPMOVEDGROUP']._serialized_start=558
+  _globals['_LDAPMOVEDGROUP']._serialized_end=605
+  _globals['_GETLDAPREQUEST']._serialized_start=607
+  _globals['_GETLDAPREQUEST']._serialized_end=623
+  _globals['_SETLDAPREQUEST']._serialized_start=626
+  _globals['_SETLDAPREQUEST']._serialized_end=806
+  _globals['_DELETELDAPREQUEST']._serialized_start=808
+  _globals['_DELETELDAPREQUEST']._serialized_end=827
+  _globals['_SETLDAPSIGNONREQUEST']._serialized_start=829
+  _globals['_SETLDAPSIGNONREQUEST']._serialized_end=866
+  _globals['_TESTLDAPREQUEST']._serialized_start=868
+  _globals['_TESTLDAPREQUEST']._serialized_end=936
+  _globals['_LDAPSTEP']._serialized_start=938
+  _globals['_LDAPSTEP']._serialized_end=994
+  _globals['_TESTLDAPREPLY']._serialized_start=996
+  _globals['_TESTLDAPREPLY']._serialized_end=1067
+  _globals['_LDAP']._serialized_start=1070
+  _globals['_LDAP']._serialized_end=1566
 # @@protoc_insertion_point(module_scope)

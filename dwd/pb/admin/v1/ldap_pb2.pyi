@@ -95,12 +95,15 @@ class LdapStatus(_message.Message):
     FAILING_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
     MOVED_GROUPS_FIELD_NUMBER: _builtins.int
+    SHA256_FIELD_NUMBER: _builtins.int
     configured: _builtins.bool
     rules_outdated: _builtins.bool
     """True if the roles must be set again, because another region changed the settings."""
     sync_error: _builtins.str
     """Why the last check of all people failed."""
     failing_since_unix_ms: _builtins.int
+    sha256: _builtins.str
+    """Of the settings. An edit passes it as seen_sha256."""
     @_builtins.property
     def settings(self) -> Global___LdapSettings: ...
     @_builtins.property
@@ -126,10 +129,11 @@ class LdapStatus(_message.Message):
         failing_since_unix_ms: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         moved_groups: _abc.Iterable[Global___LdapMovedGroup] | None = ...,
+        sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "failing_since_unix_ms", b"failing_since_unix_ms", "moved_groups", b"moved_groups", "rules", b"rules", "rules_outdated", b"rules_outdated", "settings", b"settings", "sync_error", b"sync_error", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "failing_since_unix_ms", b"failing_since_unix_ms", "moved_groups", b"moved_groups", "rules", b"rules", "rules_outdated", b"rules_outdated", "settings", b"settings", "sha256", b"sha256", "sync_error", b"sync_error", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -185,12 +189,15 @@ class SetLdapRequest(_message.Message):
     KEEP_SECRET_FIELD_NUMBER: _builtins.int
     REBIND_FIELD_NUMBER: _builtins.int
     VERIFY_GROUPS_FIELD_NUMBER: _builtins.int
+    SEEN_SHA256_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """The lookup password. It may be empty if only mappings change."""
     verify: _builtins.bool
     """If true, the directory must answer, and newly mapped groups must exist."""
     keep_secret: _builtins.bool
     """If true, `secret` may be empty unless a server is added, or the TLS settings change."""
+    seen_sha256: _builtins.str
+    """The sha256 of the settings that these replace, or "*" for any. Empty if there are none yet."""
     @_builtins.property
     def settings(self) -> Global___LdapSettings: ...
     @_builtins.property
@@ -210,10 +217,11 @@ class SetLdapRequest(_message.Message):
         keep_secret: _builtins.bool = ...,
         rebind: _abc.Iterable[_builtins.str] | None = ...,
         verify_groups: _abc.Iterable[_builtins.str] | None = ...,
+        seen_sha256: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_secret", b"keep_secret", "rebind", b"rebind", "secret", b"secret", "settings", b"settings", "verify", b"verify", "verify_groups", b"verify_groups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_secret", b"keep_secret", "rebind", b"rebind", "secret", b"secret", "seen_sha256", b"seen_sha256", "settings", b"settings", "verify", b"verify", "verify_groups", b"verify_groups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

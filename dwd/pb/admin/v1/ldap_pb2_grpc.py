@@ -74,7 +74,7 @@ class LdapServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetLdap(self, request, context):
-        """Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).
+        """Replaces the settings in all regions. Errors: Conflict, InvalidArgument, NotFound (a mapped policy or group).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

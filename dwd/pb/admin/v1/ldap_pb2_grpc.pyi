@@ -36,7 +36,7 @@ class LdapStub:
     GetLdap: _grpc.UnaryUnaryMultiCallable[_ldap_pb2.GetLdapRequest, _ldap_pb2.LdapStatus]
     """Returns the directory's settings, without the password."""
     SetLdap: _grpc.UnaryUnaryMultiCallable[_ldap_pb2.SetLdapRequest, _ldap_pb2.LdapStatus]
-    """Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group)."""
+    """Replaces the settings in all regions. Errors: Conflict, InvalidArgument, NotFound (a mapped policy or group)."""
     DeleteLdap: _grpc.UnaryUnaryMultiCallable[_ldap_pb2.DeleteLdapRequest, _ldap_pb2.LdapStatus]
     """Removes the settings, which suspends all users from the directory. Errors: NotFound."""
     SetLdapSignOn: _grpc.UnaryUnaryMultiCallable[_ldap_pb2.SetLdapSignOnRequest, _ldap_pb2.LdapStatus]
@@ -52,7 +52,7 @@ class LdapAsyncStub(LdapStub):
     GetLdap: _aio.UnaryUnaryMultiCallable[_ldap_pb2.GetLdapRequest, _ldap_pb2.LdapStatus]  # type: ignore[assignment]
     """Returns the directory's settings, without the password."""
     SetLdap: _aio.UnaryUnaryMultiCallable[_ldap_pb2.SetLdapRequest, _ldap_pb2.LdapStatus]  # type: ignore[assignment]
-    """Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group)."""
+    """Replaces the settings in all regions. Errors: Conflict, InvalidArgument, NotFound (a mapped policy or group)."""
     DeleteLdap: _aio.UnaryUnaryMultiCallable[_ldap_pb2.DeleteLdapRequest, _ldap_pb2.LdapStatus]  # type: ignore[assignment]
     """Removes the settings, which suspends all users from the directory. Errors: NotFound."""
     SetLdapSignOn: _aio.UnaryUnaryMultiCallable[_ldap_pb2.SetLdapSignOnRequest, _ldap_pb2.LdapStatus]  # type: ignore[assignment]
@@ -77,7 +77,7 @@ class LdapServicer(metaclass=_abc_1.ABCMeta):
         request: _ldap_pb2.SetLdapRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_ldap_pb2.LdapStatus, _abc.Awaitable[_ldap_pb2.LdapStatus]]:
-        """Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group)."""
+        """Replaces the settings in all regions. Errors: Conflict, InvalidArgument, NotFound (a mapped policy or group)."""
 
     @_abc_1.abstractmethod
     def DeleteLdap(
