@@ -91,6 +91,7 @@ def set_(
         keep_secret=secret is None and bool(given.keys() - {"sync_seconds"}),
         verify=verify,
         rebind=rebind,
+        seen_sha256=old.sha256,
     )
     _report_saved(sink, old, client.change(client.ldap.SetLdap, request))
 
@@ -110,10 +111,13 @@ def attach(
     verify: VerifyOption = True,
 ) -> None:
     """Give policies or dwd groups to the members of a directory group, including nested groups."""
-    settings = _read_status(client, policy or group).settings
+    old = _read_status(client, policy or group)
+    settings = old.settings
     settings.policies.extend(f"{name}:{dn}" for name in policy or ())
     settings.groups.extend(f"{name}:{dn}" for name in group or ())
-    request = client.ldap_pb.SetLdapRequest(settings=settings, verify=verify, verify_groups=[dn])
+    request = client.ldap_pb.SetLdapRequest(
+        settings=settings, verify=verify, verify_groups=[dn], seen_sha256=old.sha256
+    )
     _print_change(sink, client.change(client.ldap.SetLdap, request), f"attached to {dn}\nnext: dwctl ldap test NAME")
 
 
@@ -131,7 +135,8 @@ def detach(
             if not (matches := current or [text for text in mapped if _fold_dn(text) == _fold_dn(dn)]):
                 raise NotFound("ldap.not_attached", f"{name} is not attached to {dn}", hint="see `dwctl ldap show`")
             rules[:] = sorted(set(rules) - {f"{name}:{text}" for text in matches})
-    status = client.change(client.ldap.SetLdap, client.ldap_pb.SetLdapRequest(settings=settings))
+    request = client.ldap_pb.SetLdapRequest(settings=settings, seen_sha256=old.sha256)
+    status = client.change(client.ldap.SetLdap, request)
     sink.print_result(as_document(status), f"detached from {dn}")
 
 

@@ -11,6 +11,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
 from dwd.base.errors import InvalidArgument
+from dwd.base.seen import ANYTHING
 from dwd.base.user_files import read_keys, read_secret
 from dwd.base.validation.second_factors import list_factor_warnings
 
@@ -34,11 +35,12 @@ def set_(
     ] = None,
 ) -> None:
     """Add a provider, or change the given settings. An empty file name or a new issuer removes the CA or the keys."""
+    seen = ANYTHING
     if not (issuer and audience):
         old = _fetch_provider(client, name)
         if not old.issuer:
             raise typer.BadParameter("a new provider needs --issuer and --audience")
-        issuer, audience = issuer or old.issuer, audience or list(old.audiences)
+        issuer, audience, seen = issuer or old.issuer, audience or list(old.audiences), old.sha256
     request = client.iam_pb.OidcProvider(
         name=name,
         issuer=issuer,
@@ -47,6 +49,7 @@ def set_(
         key_set=read_public_keys(jwks_file or None),
         keep_authority=ca_file is None,
         keep_key_set=jwks_file is None,
+        seen_sha256=seen,
     )
     provider = client.change(client.iam.PutOidcProvider, request)
     sink.print_result(
@@ -82,6 +85,7 @@ def sign_on(
     if has_settings and not off:
         old = _fetch_provider(client, name).sign_on
         request.client_id, request.keep_client = client_id or old.client_id, secret_file is None
+        request.seen_sha256 = old.sha256
         request.rules.extend(role or old.rules)
         request.scopes.extend(filter(None, scope or old.scopes))
         request.second_factors.extend(filter(None, second_factor or old.second_factors))

@@ -18,10 +18,13 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_sign_ins, revoke_token
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
+from dwd.base.json_form import to_json
+from dwd.base.seen import ANYTHING, require_seen
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS, SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import CreateApiToken
 from dwd.meta.core.control.iam.entities import AUTHORITY, ISSUER, KEYS, Entity
+from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import new_api_token
@@ -55,6 +58,10 @@ class SignOn:
     scopes: tuple[str, ...] = ()
     second_factors: tuple[str, ...] = ()
     """If there are any, the ID token must match one: amr=METHOD, amr=METHOD+METHOD (both), or acr=VALUE."""
+
+    def format_seen(self) -> bytes:
+        """Returns what an edit states the SHA-256 of."""
+        return to_json(self)
 
 
 @frozen
@@ -107,8 +114,9 @@ class SingleSignOn:
         by: str,
         client_secret: str = "",
         second_factors: Sequence[str] = (),
+        seen: str = ANYTHING,
     ) -> None:
-        """Enables sign-on through a provider. Raises InvalidArgument or NotFound.
+        """Enables sign-on through a provider. Raises Conflict, InvalidArgument or NotFound.
 
         Changing any setting other than the secret signs out the provider's users.
         """
@@ -126,15 +134,20 @@ class SingleSignOn:
             scopes=tuple(scopes),
             second_factors=tuple(second_factors),
         )
-        if (old := await self._records.find(name)) is None or old.value != settings:
-            await self.disable(name, by=by)
+        old = await self._records.find(name)
+        revision = old.revision if old else ABSENT
+        if old is None or old.value != settings:
+            stored = old.value.format_seen() if old and old.value.issuer == settings.issuer else b""
+            require_seen(stored, seen, f"single sign-on through {name}")
+            await self.disable(name, by=by, expected=revision)
+            revision = ABSENT
         records = self._open_secret_records() if client_secret else self._records
-        _ = await records.put(name, settings, secret=client_secret.encode())
+        _ = await records.put(name, settings, expected=revision, secret=client_secret.encode())
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
-    async def disable(self, name: str, *, by: str) -> None:
+    async def disable(self, name: str, *, by: str, expected: int | None = None) -> None:
         """Disables sign-on through a provider and ends the API tokens and links of everyone who used it."""
-        _ = await self._records.remove(name)
+        _ = await self._records.remove(name, expected=expected)
         rows = await list_sign_ins(self._context.meta, self._context.clock, f"{SINGLE_SIGN_ON}{name}/")
         await revoke_sign_ins(self._context, rows, by=by)
 

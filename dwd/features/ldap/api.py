@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
+from functools import partial
 
 from dwd.api.admin.rpc.base import Context
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.seen import hash_seen, require_seen
 from dwd.features.context import FeatureContext
 from dwd.features.ldap.explain import FAILED, SignInExplainer
 from dwd.features.ldap.groups import compute_dn_key
@@ -18,6 +20,8 @@ from dwd.features.ldap.verification import Findings, verify_config
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import ldap_pb2 as pb
+
+_WHAT = "the directory's configuration"
 
 
 class LdapServicer:
@@ -37,6 +41,8 @@ class LdapServicer:
         except ValueError:
             raise InvalidArgument("config.invalid", "the sync interval is too long", hint="try 60s") from None
         old, password = self._store.find(), request.secret
+        if old is None or old.settings != settings:
+            require_seen(old.settings.format_seen() if old else "", request.seen_sha256, _WHAT)
         is_same = old is not None and old.settings.compute_fingerprint() == settings.compute_fingerprint()
         if not password and old and (is_same or request.keep_secret):
             if not settings.may_keep_password(old.settings):
@@ -64,7 +70,7 @@ class LdapServicer:
                 must_exist=is_strict,
                 is_new_connection=config.is_new_connection(old),
             )
-        await self._store.save(settings, password)
+        await self._store.save(settings, password, partial(self._require_unchanged, old))
         await self._store.bind_groups(findings.survey, overwrite=rebound)
         return self._describe(findings.warnings)
 
@@ -98,6 +104,13 @@ class LdapServicer:
         steps = [pb.LdapStep(**asdict(step)) async for step in explainer.explain(login, password)]
         return pb.TestLdapReply(steps=steps, allowed=all(step.result != FAILED for step in steps))
 
+    def _require_unchanged(self, old: LdapConfig | None) -> None:
+        """Raises Conflict if the settings or the password have changed since `old` was read."""
+        read, stored = (
+            config.settings.format_seen() + config.password if config else "" for config in (old, self._store.find())
+        )
+        require_seen(stored, hash_seen(read), _WHAT)
+
     def _describe(self, warnings: Sequence[str] = ()) -> pb.LdapStatus:
         if (config := self._store.find()) is None:
             return pb.LdapStatus()
@@ -106,6 +119,7 @@ class LdapServicer:
         return pb.LdapStatus(
             configured=True,
             settings=pb.LdapSettings(**dict(config.settings)),
+            sha256=hash_seen(config.settings.format_seen()),
             rules=config.role_rules,
             rules_outdated=sign_on is not None and sign_on.rules != config.role_rules,
             sync_error=failure.message if failure else "",

@@ -10,6 +10,7 @@ from typing import Any
 from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import build_policy_references
+from dwd.base.seen import hash_seen
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, check_settings, split_rule
 from dwd.features.ldap.store import LdapConfig, LdapStore
 
@@ -46,7 +47,7 @@ class LdapHandler(Handler[LdapEntry]):
         yield from build_policy_references(tuple(split_rule(rule)[0] for rule in entry.policies))
         yield from (Reference("groups", "groups", split_rule(rule)[0]) for rule in entry.groups)
 
-    async def plan_put(self, name: str, wanted: LdapEntry, _current: LdapEntry | None) -> list[Call]:
+    async def plan_put(self, name: str, wanted: LdapEntry, current: LdapEntry | None) -> list[Call]:
         if name != _DEFAULT:
             raise InvalidField("", "a cluster has only one directory", hint=f"name it {_DEFAULT}")
         check_settings(wanted, secret := reveal_secret(wanted.secret))
@@ -54,7 +55,8 @@ class LdapHandler(Handler[LdapEntry]):
             self.warnings.append("nobody can sign in through LDAP until the nodes have the extra dwd[ldap]")
         elif self.may_call("Ldap/SetLdap"):
             await _verify(self, LdapStore(self.context).preview(wanted, secret))
-        return [Call("Ldap/SetLdap", {"settings": wanted.model_dump(exclude={"secret"}), "secret": secret})]
+        settings, seen = wanted.model_dump(exclude={"secret"}), hash_seen(current.format_seen()) if current else ""
+        return [Call("Ldap/SetLdap", {"settings": settings, "secret": secret, "seen_sha256": seen})]
 
     async def plan_removal(self, _name: str, _current: LdapEntry) -> list[Call]:
         return [Call("Ldap/DeleteLdap", {})]

@@ -47,6 +47,10 @@ class LdapSettings(Entry):
     groups: Names = ()
     """Each has the form GROUP:DN, and adds the members of that directory group to the dwd group."""
 
+    def format_seen(self) -> str:
+        """Returns the text whose SHA-256 an edit states. It never has the password."""
+        return self.model_dump_json(include=set(LdapSettings.model_fields))
+
     def list_grants(self) -> list[tuple[Entity, str, str]]:
         """Returns the kind and name of each mapped policy and group, with the DN that it is mapped to."""
         rules = ((Entity.POLICY, self.policies), (Entity.GROUP, self.groups))

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import field, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
@@ -34,7 +34,7 @@ from dwd.meta.core.control.iam.entities import (
     IamEdit,
     build_edit,
 )
-from dwd.meta.records import Records
+from dwd.meta.records import Records, retry_on_conflict
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.objects.iam.directory import (
     DIRECTORY,
@@ -202,15 +202,16 @@ class LdapStore:
     async def refresh(self) -> None:
         await self._meta.refresh_view(deadline=self._context.deadline())
 
-    async def save(self, settings: LdapSettings, password: str) -> None:
-        """Stores validated settings. This region's operator roles stay in force."""
-        old = self.find()
+    async def save(self, settings: LdapSettings, password: str, check: Callable[[], None] | None = None) -> None:
+        """Stores validated settings, unless `check` raises. This region's operator roles stay in force."""
+        old, sign_on = self.find(), self.find_sign_on()
         text = settings.model_dump_json(exclude_defaults=True)
         if old is None:
             await self._origin.put(DEFAULT, Origin(version=self._meta.version(CONTROL_GROUP)))
-        await store_directory(self._meta, self._context.clock, self._context.keyring(), text, password)
-        if old and old.role_rules:
-            await self._put_sign_on(settings, old.role_rules)
+        await store_directory(self._meta, self._context.clock, self._context.keyring(), text, password, check)
+        if old:
+            outdated = set(sign_on.rules if sign_on else ()) - set(old.role_rules)
+            await retry_on_conflict(SIGN_ON_NAME, partial(self._carry_over_roles, old.settings, settings, outdated))
 
     async def delete(self, *, by: str) -> None:
         await self.set_role_rules((), by=by)
@@ -260,6 +261,16 @@ class LdapStore:
 
     def _read_identities(self) -> Identities:
         return IDENTITIES.find(self._meta.view, DEFAULT) or Identities()
+
+    async def _carry_over_roles(self, old: LdapSettings, settings: LdapSettings, outdated: set[str]) -> None:
+        """Binds the operator roles that are in force to new settings. Roles that were changed meanwhile stay so."""
+        kept = await self._sign_ons.find(SIGN_ON_NAME)
+        if kept and kept.value.issuer == old.compute_fingerprint():
+            rules = tuple(rule for rule in kept.value.rules if rule not in outdated)
+            sign_on = replace(kept.value, issuer=settings.compute_fingerprint(), rules=rules)
+            if rules and sign_on != kept.value:
+                await self._sign_ons.put(SIGN_ON_NAME, sign_on, expected=kept.revision)
+                await self.refresh()
 
     async def _put_sign_on(self, settings: LdapSettings, rules: Sequence[str]) -> None:
         sign_on = SignOn(issuer=settings.compute_fingerprint(), client_id="", rules=tuple(sorted(set(rules))))

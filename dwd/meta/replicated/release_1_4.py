@@ -15,13 +15,17 @@ Invariant: no command lists or changes these users and keys. Commands ask `is_hi
 from __future__ import annotations
 
 import json
+import secrets
+from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from dwd.base.crdt.notes import UNEDITED, Notes
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUser, DeleteUser, SetUserState
+from dwd.meta.core.control.iam.details import compute_digest
 from dwd.meta.core.control.iam.entities import (
     DIGEST_KEY_PREFIX,
     LDAP_KEY,
@@ -32,12 +36,14 @@ from dwd.meta.core.control.iam.entities import (
     build_edit,
 )
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
+from dwd.meta.records import retry_on_conflict
 from dwd.meta.replicated.records import DEFAULT, Stored, open_record_secret
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret
 from dwd.net.keys.keyring import Keyring
 
 _LOCAL_PAGES, _SHARED_PAGES, _ENTRIES = "key.deleted/", "deleted/", "entries"
+_LDAP_REVISION = "ldap-revision"
 _REVOKED = "revoked:"
 
 
@@ -63,14 +69,34 @@ class DirectoryKey:
         return record if record.values and json.loads(record.values[-1]).get("standalone") else former
 
 
-async def write_directory_key(meta: MetaClient, ring: Keyring, settings: str, password: str, deadline: float) -> None:
+async def write_directory_key(
+    meta: MetaClient,
+    ring: Keyring,
+    settings: str,
+    password: str,
+    deadline: float,
+    check: Callable[[], None] | None = None,
+) -> None:
+    """Replaces the settings and the password, unless `check` raises for those that the local replica has.
+
+    Replacing the key clears its attributes. So the write depends on a revision among those of the key's user.
+    """
     with suppress(AlreadyExists):
         await meta.control(CreateUser(name=LDAP_USER), deadline=deadline)
     await meta.control(SetUserState(name=LDAP_USER, standing=Standing.DISABLED), deadline=deadline)
     sealed = encrypt_secret(ring, AccessKey(id=LDAP_KEY, secret=password))
     key = CreateAccessKey(access_key=LDAP_KEY, user=LDAP_USER, sealed_secret=sealed, disabled=True, replace=True)
     edit = build_edit(Entity.KEY, LDAP_KEY, {LDAP_SETTINGS: settings})
-    await meta.control(ChangeIam(edits=(edit,), key=key), deadline=deadline)
+    revision = build_edit(Entity.USER, LDAP_USER, {_LDAP_REVISION: secrets.token_hex()})
+
+    async def try_write() -> None:
+        await meta.refresh_view(deadline=deadline)
+        guard = replace(revision, expected=compute_digest(meta.view.iam_attributes(Entity.USER, LDAP_USER)))
+        if check:
+            check()
+        await meta.control(ChangeIam(edits=(guard, edit), key=key), deadline=deadline)
+
+    await retry_on_conflict(LDAP_KEY, try_write, conflict="iam.changed")
 
 
 async def delete_directory_key(meta: MetaClient, deadline: float) -> None:

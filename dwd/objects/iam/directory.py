@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 from dwd.base.clock import Clock
@@ -83,9 +84,14 @@ def has_directory(view: ControlView) -> bool:
     return view.access_key(LDAP_KEY).key is not None or DIRECTORY.find(view, DEFAULT) is not None
 
 
-async def store_directory(meta: MetaClient, clock: Clock, ring: Keyring, settings: str, password: str) -> None:
-    """Stores the settings and the lookup password in all regions. Both take effect in one step."""
-    await release_1_4.write_directory_key(meta, ring, settings, password, clock.monotonic() + CALL_SECONDS)
+async def store_directory(
+    meta: MetaClient, clock: Clock, ring: Keyring, settings: str, password: str, check: Callable[[], None] | None = None
+) -> None:
+    """Stores the settings and the lookup password in all regions. Both take effect in one step.
+
+    `check` may raise to refuse the write. Nobody else writes between the two.
+    """
+    await release_1_4.write_directory_key(meta, ring, settings, password, clock.monotonic() + CALL_SECONDS, check)
     records = ReplicatedRecords(DIRECTORY, meta=meta, clock=clock, ring=ring)
     await records.put(DEFAULT, StoredDirectory(settings=settings), secret=password.encode())
 

@@ -8,6 +8,7 @@ from dwd.pb.admin.v1 import (
     alerts_pb2,
     bucket_configuration_pb2,
     drills_pb2,
+    iam_pb2,
     jobs_pb2,
     ldap_pb2,
     lifecycle_pb2,
@@ -104,3 +105,24 @@ def test_node_of_release_1_5_is_sent_the_limit_that_was_omitted(dwctl, node):
     node.answers |= dict.fromkeys(("ShowQuota", "SetQuota"), lifecycle_pb2.QuotaInfo(bytes=7, objects=9))
     assert dwctl("user", "quota", "ann", "--bytes=1KiB").code == 0
     assert (node.asked[-1][1].bytes, node.asked[-1][1].objects) == (1024, 9)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "ldap set --user-filter=",
+        "ldap attach cn=b --policy=p",
+        "ldap detach cn=a --policy=p",
+        "oidc set corp --audience=b",
+        "oidc sign-on corp --scope=groups",
+    ],
+)
+def test_edit_that_sends_back_stored_values_states_what_it_has_read(dwctl, node, line):
+    node.ldap, node.ldap_pb, node.iam, node.iam_pb = node, ldap_pb2, node, iam_pb2
+    status = ldap_pb2.LdapStatus(configured=True, settings={"policies": ["p:cn=a"]}, sha256="read")
+    sign_on = {"client_id": "dwd", "rules": ["admin:sub=a"], "sha256": "read"}
+    provider = iam_pb2.OidcProvider(name="corp", issuer="i", audiences=["a"], sign_on=sign_on, sha256="read")
+    node.answers |= {"GetLdap": status, "SetLdap": status, "PutOidcProvider": provider, "SetSignOn": provider}
+    node.answers["ListOidcProviders"] = iam_pb2.ListOidcProvidersReply(providers=[provider])
+    assert dwctl(*line.split()).code == 0
+    assert node.asked[-1][1].seen_sha256 == "read"

@@ -7,12 +7,13 @@ from collections.abc import Iterable
 from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import EntityHandler
-from dwd.api.admin.rpc.iam import require_usable_provider
+from dwd.api.admin.rpc.iam import format_seen_provider, require_usable_provider
 from dwd.api.admin.single_sign_on import (
     SECRET_CHARACTERS_MAX,
     SingleSignOn,
     check_sign_on,
 )
+from dwd.base.seen import hash_seen
 from dwd.base.validation.second_factors import list_factor_warnings
 from dwd.meta.core.control.iam.entities import KEYS, Attributes, Entity
 from dwd.objects.iam.oidc import Provider
@@ -59,7 +60,8 @@ class ProviderHandler(EntityHandler[ProviderEntry]):
         await require_usable_provider(
             Provider(issuer=wanted.issuer, audiences=wanted.audiences, authority=wanted.authority, keys=wanted.key_set)
         )
-        return [Call("Iam/PutOidcProvider", {"name": name, **dict(wanted)})]
+        seen = hash_seen(format_seen_provider(self._attributes.get(name, {})))
+        return [Call("Iam/PutOidcProvider", {"name": name, **dict(wanted), "seen_sha256": seen})]
 
 
 class SignOnHandler(Handler[SignOnEntry]):
@@ -68,6 +70,8 @@ class SignOnHandler(Handler[SignOnEntry]):
     async def read(self) -> dict[str, SignOnEntry]:
         """Returns the single sign-on settings by provider name, including the client secrets."""
         sign_on = SingleSignOn(self.context)
+        providers = list(map(sign_on.provider, sign_on.providers()))
+        self._seen = {provider.name: hash_seen(provider.settings.format_seen()) for provider in providers}
         return {
             provider.name: SignOnEntry(
                 client_id=provider.settings.client_id,
@@ -76,7 +80,7 @@ class SignOnHandler(Handler[SignOnEntry]):
                 second_factors=provider.settings.second_factors,
                 client_secret=wrap_secret(provider.client_secret),
             )
-            for provider in map(sign_on.provider, sign_on.providers())
+            for provider in providers
         }
 
     def list_references(self, name: str, _entry: SignOnEntry) -> Iterable[Reference]:
@@ -92,7 +96,8 @@ class SignOnHandler(Handler[SignOnEntry]):
         secret = reveal_secret(wanted.client_secret)
         if len(secret) > SECRET_CHARACTERS_MAX or not secret.isprintable():
             raise InvalidField("client_secret", "the client secret is invalid", hint="check its file or variable")
-        return [Call("Iam/SetSignOn", {"name": name, **dict(wanted), "client_secret": secret})]
+        fields = {"name": name, **dict(wanted), "client_secret": secret, "seen_sha256": self._seen.get(name, "")}
+        return [Call("Iam/SetSignOn", fields)]
 
     async def plan_removal(self, name: str, _current: SignOnEntry) -> list[Call]:
         """Returns the call that disables single sign-on through the provider."""

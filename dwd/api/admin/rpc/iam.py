@@ -182,6 +182,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             if is_kept and not attributes[key] and stored.get(entities.ISSUER) == request.issuer:
                 attributes[key] = stored.get(key, "")
         await require_usable_provider(oidc.Provider.from_attributes(attributes))
+        if (old := format_seen_provider(stored)) != format_seen_provider(attributes):
+            require_seen(old, request.seen_sha256, f"provider {request.name}")
         await iam.put_entity(self._context, provider, attributes)
         if stored and (stored.get(entities.ISSUER) != request.issuer or attributes[entities.KEYS]):  # it signs out
             await SingleSignOn(self._context).disable(request.name, by=str(peer_of(context)))
@@ -215,6 +217,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 list(request.scopes),
                 by=by,
                 client_secret=secret,
+                seen=request.seen_sha256,
                 **({"second_factors": request.second_factors} if request.second_factors else {}),
             )
         else:
@@ -350,6 +353,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         attributes = self._context.meta.view.iam_attributes(Entity.PROVIDER, name)
         audiences = json.loads(attributes.get(entities.AUDIENCES, "[]"))
         provider = pb.OidcProvider(name=name, issuer=attributes.get(entities.ISSUER, ""), audiences=audiences)
+        provider.sha256 = hash_seen(format_seen_provider(attributes))
         if sign_on := SingleSignOn(self._context).providers().get(name):
             settings = sign_on.settings
             provider.sign_on.CopyFrom(
@@ -359,9 +363,16 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                     rules=settings.rules,
                     scopes=settings.scopes,
                     second_factors=settings.second_factors,
+                    sha256=hash_seen(settings.format_seen()),
                 )
             )
         return provider
+
+
+def format_seen_provider(attributes: entities.Attributes) -> str:
+    """Returns the text whose SHA-256 an edit of a provider states. It is empty if there is no provider."""
+    keys = entities.ISSUER, entities.AUDIENCES, entities.AUTHORITY, entities.KEYS
+    return json.dumps([attributes.get(key, "") for key in keys]) if attributes else ""
 
 
 async def require_usable_provider(provider: oidc.Provider) -> None:

@@ -166,7 +166,7 @@ async def test_operators_are_signed_out_for_good_when_another_region_replaces_th
             return False
 
     async with oidc_provider() as provider, oidc_provider() as other:
-        settings = {"issuer": provider.issuer, "audiences": ["dwd"]}
+        settings = {"issuer": provider.issuer, "audiences": ["dwd"], "seen_sha256": "*"}
         for name in ("corp", "corp2"):
             await eu.admin("PutOidcProvider", name=name, **settings)
             await both.converge()
