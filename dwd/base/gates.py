@@ -32,6 +32,7 @@ NODE_SETTINGS = _gate(23, "The cluster stores node settings and S3 certificates.
 ADDED_DEVICES = _gate(23, "dwctl can add disks to a running node, and restart nodes.")
 OPENED_NODES = _gate(23, "dwctl can open a store of one node to other nodes.")
 CLUSTER_NAMES = _gate(23, "A cluster can be renamed.")
+REPLICATED_REVOCATIONS = _gate(23, "Every node reads the revoked links that replicate between regions.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

@@ -38,7 +38,9 @@ REVOKED_MS = (LINK_SECONDS_MAX + HOUR_SECONDS) * 1_000
 SHARED_EVENT = "object.shared"
 _UNMARKED_LINK = re.compile(rf", signed with key \S+; its id is ([0-9a-f]{{{LINK_ID_DIGITS}}})$")
 """Matches the event of a link that does not name its creator."""
-_PAGES = 16
+_PAGE_DIGITS = 2
+_PAGES = 16**_PAGE_DIGITS
+"""A page holds 6,000 revocations, which is several times its share of the links that can be remembered."""
 
 
 @frozen
@@ -48,7 +50,7 @@ class Revocation:
 
 @frozen
 class _Page:
-    """The revoked IDs of links and creators that start with one hex digit."""
+    """The revoked IDs of links and creators that start with the same hex digits."""
 
     until_unix_ms: dict[str, int] = field(default_factory=dict)
 
@@ -80,6 +82,11 @@ def is_link_revoked(view: ControlView, link: str, creator: str) -> bool:
         return True
     path = f"{REVOKED_LINKS}/{link}"
     return any(row.path == path for row in view.records(f"{REVOKED_LINKS}/"))
+
+
+def has_revocation(view: ControlView, link: str, now_ms: int) -> bool:
+    """Returns whether a revocation of this very link must still be kept."""
+    return _read_page(view, link).get(link, 0) > now_ms
 
 
 async def list_sign_ins(meta: MetaClient, clock: Clock, prefix: str) -> list[ApiTokenRow]:
@@ -121,7 +128,7 @@ async def end_links_of(meta: MetaClient, clock: Clock, *creators: str) -> None:
 async def replicate_revocations(meta: MetaClient, clock: Clock, until_unix_ms: Mapping[str, int]) -> None:
     """Revokes these IDs in all regions, and forgets expired revocations. Raises the errors of a proposal."""
     records, now_ms = ReplicatedRecords(_SHARED, meta=meta, clock=clock), clock.unix_ms()
-    for page in sorted({name[:1] for name in until_unix_ms}):
+    for page in sorted({name[:_PAGE_DIGITS] for name in until_unix_ms}):
         added = {name: until for name, until in until_unix_ms.items() if name.startswith(page)}
 
         def add_revocations(old: _Page | None, added: dict[str, int] = added) -> _Page:
@@ -168,7 +175,7 @@ def _has_revoked_creator(view: ControlView, event: EventRow) -> bool:
 
 
 def _read_page(view: ControlView, name: str) -> Mapping[str, int]:
-    row = view.find_record(_SHARED.build_path(name[:1]))
+    row = view.find_record(_SHARED.build_path(name[:_PAGE_DIGITS]))
     return _decode_page(row.body) if row else {}
 
 

@@ -1,6 +1,9 @@
 """Remembers the links that dwd has signed until they expire, so that access reviews in every region can list them.
 
 URLs that S3 clients presign never reach dwd before they are used. They act as the user who owns the key.
+
+Invariant: a revoked link uses its creator's room for as long as its revocation is kept. This bounds the revocations, so
+that none has to be refused.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.replicated.records import VALUE_BYTES_MAX, RecordKind, ReplicatedRecords
 from dwd.meta.view import ControlView
 from dwd.objects.iam.sessions import SESSION_PREFIX
-from dwd.objects.revoked_links import is_link_revoked
+from dwd.objects.revoked_links import has_revocation, is_link_revoked
 
 _PAGES = 256
 KEY_CHARACTERS_KEPT = 200
@@ -54,12 +57,14 @@ async def remember_link(meta: MetaClient, clock: Clock, link: SharedLink) -> Non
 
     def add_link(old: _Page | None) -> _Page:
         now_ms = clock.unix_ms()
-        links = {name: kept for name, kept in (old or _Page()).links.items() if kept.expires_unix_ms > now_ms}
+        stored = (old or _Page()).links
+        revoked = {name: kept for name, kept in stored.items() if has_revocation(meta.view, name, now_ms)}
+        links = revoked | {name: kept for name, kept in stored.items() if kept.expires_unix_ms > now_ms}
         if not _has_room(links, link):  # only then, because the key of another region's link may be on its way
-            links = {name: kept for name, kept in links.items() if _is_valid(meta.view, kept, now_ms)}
+            links = revoked | {name: kept for name, kept in links.items() if _is_valid(meta.view, kept, now_ms)}
             if not _has_room(links, link):
                 hint = "wait until some have expired, or presign the URL with an S3 client"
-                raise Busy("share.too_many", f"{link.by} has too many valid links", hint=hint)
+                raise Busy("share.too_many", f"{link.by} has too many valid or recently revoked links", hint=hint)
         return _Page(links=links | {link.id: link})
 
     await ReplicatedRecords(_LINKS, meta=meta, clock=clock).update(str(int(link.id, 16) % _PAGES), add_link)

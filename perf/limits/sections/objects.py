@@ -222,11 +222,10 @@ def revoked_links(store: Store) -> str:
         admin.change(admin.browsing.UnshareObject, pb.UnshareObjectRequest(link_id=link_id))
 
     revoked, valid = share(3600), share(3601)
-    map_parallel(revoke, [*(f"{number:0{len(valid.link_id)}x}" for number in range(899)), revoked.link_id])
+    map_parallel(revoke, [*(f"{number:0{len(valid.link_id)}x}" for number in range(1_999)), revoked.link_id])
     expect_refusal(lambda: send(revoked.url, "GET", None, {}), "AccessDenied")
-    expect_refusal(lambda: revoke(valid.link_id), "900")
     expect("the valid link", send(valid.url, "GET", None, {}), 200)
-    return "900"
+    return "2,000"
 
 
 @section.case("Valid share links", store="objects")

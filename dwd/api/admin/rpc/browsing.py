@@ -13,9 +13,10 @@ from dwd.api.admin.bucket_owner import require_owner_can_read
 from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.users import read_user
-from dwd.base import subjects
+from dwd.base import gates, subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.units import format_duration
 from dwd.base.versions import NULL_VERSION, Versioning
@@ -51,9 +52,9 @@ from dwd.pb.admin.v1 import browsing_pb2_grpc
 
 KEY_CHARACTERS_SHOWN = 200
 REVOKED_MAX = 900
-"""The most links that can be in the revoked state at once.
+"""The most revocations that nodes of release 1.5 can know of at once.
 
-S3 gateways read only the first page of the stored revocations. The limit is below the page size, so that revocations
+They read only the first page of the stored revocations. The limit is below the page size, so that revocations
 that are added concurrently also fit in that page.
 """
 
@@ -210,25 +211,28 @@ def link_id_of_url(url: str) -> str:
 
 
 async def revoke_share_link(context: AdminContext, link: str, *, by: str, limit: int = REVOKED_MAX) -> None:
-    """Revokes the link with this id in all regions. Raises InvalidArgument or Busy."""
+    """Revokes the link with this id in all regions. Raises InvalidArgument.
+
+    Until an upgrade from release 1.5 is finalized, raises Busy if its nodes already know of `limit` revocations.
+    """
     if not re.fullmatch(f"[0-9a-f]{{{LINK_ID_DIGITS}}}", link):
         hint = "run `dwctl events --kind object.shared` to list link ids"
         raise InvalidArgument("share.id", f"a link id must be {LINK_ID_DIGITS} hex digits", hint=hint)
-    records, now_ms = (
-        Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock),
-        context.clock.unix_ms(),
-    )
-    await records.trim(0, spare=lambda revocation: revocation.until_unix_ms > now_ms)
-    if len([entry async for entry in records.each() if entry.name != link]) >= limit:
-        hint = "run `dwctl key disable` to disable the key that signed the links"
-        raise Busy(
-            "share.too_many_revoked",
-            f"limit reached: {limit} links were revoked in the last seven days",
-            hint=hint,
-        )
+    now_ms = context.clock.unix_ms()
     event = RecordEvent(kind="object.unshared", text=f"link {link} was revoked", about=(), by=by)
     await replicate_revocations(context.meta, context.clock, {link: now_ms + REVOKED_MS})
-    await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
+    records = Records(REVOKED_LINKS, Revocation, meta=context.meta, clock=context.clock)
+    await records.trim(0, spare=lambda revocation: revocation.until_unix_ms > now_ms)
+    if context.meta.version(CONTROL_GROUP) >= gates.REPLICATED_REVOCATIONS:
+        await record(context.meta, event, deadline=context.deadline())
+    elif len([entry async for entry in records.each() if entry.name != link]) < limit:
+        await records.put(link, Revocation(until_unix_ms=now_ms + REVOKED_MS), event=event)
+    else:
+        await record(context.meta, event, deadline=context.deadline())
+        message = f"the link is revoked, but still works on nodes of release 1.5, which know of {limit} revocations"
+        raise Busy(
+            "share.too_many_revoked", message, hint="finish the upgrade, or disable the key that signed the link"
+        )
 
 
 async def _delete_null_version(

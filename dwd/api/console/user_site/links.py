@@ -16,7 +16,7 @@ from dwd.objects.iam.child_keys import find_parent
 from dwd.objects.shared_links import SharedLink, iter_valid_links
 
 REVOKED_BY_USERS_MAX = REVOKED_MAX // 2
-"""Users cannot revoke once this many links are revoked, so that operators always can."""
+"""While nodes of release 1.5 may run, users leave half of the revocations that those can know of to operators."""
 
 
 async def _list_links(view: UserView) -> list[SharedLink]:

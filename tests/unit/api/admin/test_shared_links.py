@@ -23,7 +23,7 @@ from dwd.meta.records import Records
 from dwd.objects import shared_links
 from dwd.objects.authentication import Credential
 from dwd.objects.credentials import ControlCredentials
-from dwd.objects.revoked_links import REVOKED_LINKS, Revocation
+from dwd.objects.revoked_links import REVOKED_LINKS, Revocation, is_link_revoked
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
 from dwd.objects.service import ObjectService
@@ -63,8 +63,9 @@ async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:
             await server.stop(0.1)
 
 
-async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_path: Path) -> None:
+async def test_revocations_for_nodes_of_1_5_are_bounded_and_expire(tmp_path: Path, monkeypatch) -> None:
     async with dr_node(tmp_path) as node:
+        monkeypatch.setattr(node.parts.meta, "version", lambda _: 22)
         wall = ManualClock()
         clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=wall.unix_ms)
         context = SimpleNamespace(meta=node.parts.meta, clock=clock, deadline=lambda *_: soon())
@@ -74,8 +75,16 @@ async def test_revocations_are_bounded_and_go_when_their_links_have_expired(tmp_
             await browsing.revoke_share_link(context, "a" * 24, by="op", limit=1)
         with pytest.raises(Busy):
             await browsing.revoke_share_link(context, "b" * 24, by="op", limit=1)
+        assert is_link_revoked(node.parts.meta.view, "b" * 24, "")
         wall.advance(browsing.LINK_SECONDS_MAX + 3_601)
         await browsing.revoke_share_link(context, "b" * 24, by="op", limit=1)
+
+
+async def test_revocations_of_others_do_not_keep_a_link_from_being_revoked(tmp_path: Path) -> None:
+    async with iam_world(tmp_path) as world:
+        for link, by in (("a" * 24, "mal"), ("b" * 24, "ann")):
+            await browsing.revoke_share_link(world.context, link, by=by, limit=1)
+            assert is_link_revoked(world.context.meta.view, link, "")
 
 
 @pytest.mark.slow
@@ -192,7 +201,9 @@ async def test_links_of_earlier_sign_ins_end_with_the_person(links: Links, endin
 
     async def put_new_issuer() -> None:
         async with oidc_provider() as provider:
-            await links.world.admin("PutOidcProvider", name="corp", issuer=provider.issuer, audiences=["dwd"])
+            await links.world.admin(
+                "PutOidcProvider", name="corp", issuer=provider.issuer, audiences=["dwd"], seen_sha256="*"
+            )
 
     await put_new_issuer()
     for name, who in (("expired", person), ("replaced", person), ("other", "oidc/corporation/ann")):
@@ -213,7 +224,7 @@ async def test_links_of_earlier_sign_ins_end_with_the_person(links: Links, endin
 
 
 @pytest.mark.parametrize("ending", ["link", "key"])
-async def test_one_creator_leaves_room_for_others_and_ended_links_make_room(tmp_path, monkeypatch, ending) -> None:
+async def test_one_creator_leaves_room_for_others_and_revocations_use_its_own(tmp_path, monkeypatch, ending) -> None:
     monkeypatch.setattr(shared_links, "_PAGES", 1)
     monkeypatch.setattr(shared_links, "VALUE_BYTES_MAX", 2_000)
     async with iam_world(tmp_path) as world:
@@ -223,7 +234,7 @@ async def test_one_creator_leaves_room_for_others_and_ended_links_make_room(tmp_
             for seconds in range(600, 620):
                 links.append(await share(world, "one", "a/k", seconds))  # noqa: PERF401 (kept on an error)
 
-        with pytest.raises(Busy, match="too many valid links"):
+        with pytest.raises(Busy, match="too many valid"):
             await share_many()
         logged = await world.context.meta.read(ListEvents(kinds=("object.shared",)), deadline=soon())
         assert len(logged.events) == len(links) > 2
@@ -236,6 +247,12 @@ async def test_one_creator_leaves_room_for_others_and_ended_links_make_room(tmp_
         else:
             for link in links[:2]:
                 await world.admin("UnshareObject", link_id=link.link_id)
+            world.clock.seconds = DAY_SECONDS  # the links have expired, but their revocations have not
+            kept = len(links)
+            with pytest.raises(Busy, match="too many valid"):
+                await share_many()
+            assert len(links) - kept == kept - 2
+            world.clock.seconds = 8 * DAY_SECONDS
         await share(world, "one", "a/k", 700)
 
 
