@@ -31,7 +31,11 @@ def require_responses(silent_nodes: Sequence[str]) -> None:
 
 
 def cut_list_error(what: str, hint: str) -> DwError:
-    return DwError("dwctl.list_cut", f"the result is incomplete: there are more {what}", hint=hint)
+    return cut_result_error(f"there are more {what}", hint)
+
+
+def cut_result_error(reason: str, hint: str) -> DwError:
+    return DwError("dwctl.list_cut", f"the result is incomplete: {reason}", hint=hint)
 
 
 @contextmanager

@@ -63,7 +63,9 @@ class Feed:
             request.cursors[page.node].CopyFrom(page.cursor)
         for gap in describe_gaps(page, self._errors):
             self.has_gaps = True
-            self._sink.error(incomplete_error(gap, "see `dwctl status`" if page.error else ""))
+            self._sink.error(
+                incomplete_error(gap, "see `dwctl status`" if page.error or page.has_silent_process else "")
+            )
 
 
 def format_moment(unix_ms: int) -> str:

@@ -132,7 +132,9 @@ def test_growing_bucket_is_found_with_what_grew(nodes: Cluster) -> None:
     assert nodes.dwctl("bucket", "show", "growing").good().json["objects"] == 0
 
     def measure_growth(since: str) -> int | None:
-        growth: int | None = nodes.dwctl("du", "growing", "--since", since).good().json["entries"][0]["growth_bytes"]
+        growth: int | None = None
+        if (ran := nodes.dwctl("du", "growing", "--since", since)).code == 0:
+            growth = ran.json["entries"][0]["growth_bytes"]
         return growth
 
     until("the history has the bucket's size", lambda: measure_growth("1s") == 0)

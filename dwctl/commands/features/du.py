@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from dwctl.credentials import now_unix_ms
-from dwctl.gaps import ROWS_MAX, cut_list_error, require_responses
+from dwctl.gaps import ROWS_MAX, cut_list_error, cut_result_error, require_responses
 from dwctl.output import Output
 from dwctl.session import Client
 from dwctl.tables import Column, format_utc, table
@@ -62,27 +62,34 @@ def du(
         _print(sink, "folder" if is_scan else "bucket", entries, {})
         return
     history = _fetch_history(client, since_ms)
-    start_ms = add_growth(entries, history.results[0], {row.name: row.created_unix_ms for row in buckets}, since_ms)
-    entries.sort(key=lambda entry: -(entry["growth_bytes"] or 0))
+    created = {row.name: row.created_unix_ms for row in buckets}
+    start_ms = add_growth(entries, history.results[0], created, since_ms)
+    entries.sort(key=lambda entry: -(entry["growth_bytes_min"] or 0))
     _print(sink, "bucket", entries, {"since_unix_ms": start_ms})
-    if start_ms > since_ms + 1_000 * history.step_seconds:
-        sink.note(f"sizes are recorded only since {format_utc(start_ms)}")
     require_responses(history.unreachable)
+    starts_late = start_ms > since_ms + 1_000 * history.step_seconds or not history.results[0].series
+    if starts_late and any(created_ms <= since_ms for created_ms in created.values()):  # newer buckets grew from 0
+        raise cut_result_error(f"sizes are recorded only since {format_utc(start_ms)}", "use a shorter --since")
 
 
 def add_growth(entries: list[Entry], history: metrics_pb2.MetricResult, created: dict[str, int], since_ms: int) -> int:
     """Adds each bucket's growth since the first recorded sizes, and returns their time.
 
-    The growth is None for a bucket that was then too small to have a series of its own.
+    A bucket without a series of its own was then no larger than the smallest that had one, or than the rest together.
+    Its growth is None, and only has a lower bound. Without any recorded size, that is None too.
     """
     firsts = {series.labels["bucket"]: series.points[0] for series in history.series if series.points}
     start_ms = min((point.unix_ms for point in firsts.values()), default=now_unix_ms())
     sizes = {name: int(point.value) for name, point in firsts.items() if point.unix_ms == start_ms}
-    was_rest_empty = sizes.pop(OTHER_BUCKETS, None) == 0
+    unnamed_bytes_max = min(sizes.values(), default=None)
+    rest_bytes = sizes.pop(OTHER_BUCKETS, None)
     for entry in entries:
         name = entry["name"]
-        before = 0 if created[name] > since_ms else sizes.get(name, 0 if was_rest_empty else None)
+        before = 0 if created[name] > since_ms else sizes.get(name, 0 if rest_bytes == 0 else None)
+        bound = rest_bytes if name == OTHER_BUCKETS else unnamed_bytes_max  # that name never gets a series
+        before_max = bound if before is None else before
         entry["growth_bytes"] = None if before is None else entry["total_bytes"] - before
+        entry["growth_bytes_min"] = None if before_max is None else entry["total_bytes"] - before_max
     return start_ms
 
 
@@ -138,8 +145,13 @@ def _print(sink: Output, kind: str, entries: list[Entry], period: dict[str, int]
 def _format_row(entry: Entry) -> list[str]:
     cells = [entry["name"], _format_size(entry["total_bytes"])]
     if "growth_bytes" in entry:
-        growth = entry["growth_bytes"]
-        cells.append("unknown" if growth is None else ("-" if growth < 0 else "+") + format_bytes(abs(growth)))
+        cells.append(_format_growth(entry["growth_bytes_min"], is_exact=entry["growth_bytes"] is not None))
     for _, count, _, size in _PARTS:
         cells += (f"{entry[count]:,}", _format_size(entry[size]))
     return [*cells, _format_size(entry["disk_bytes"])]
+
+
+def _format_growth(growth_bytes: int | None, *, is_exact: bool) -> str:
+    if growth_bytes is None:
+        return "unknown"
+    return f"{'' if is_exact else 'at least '}{'-' if growth_bytes < 0 else '+'}{format_bytes(abs(growth_bytes))}"

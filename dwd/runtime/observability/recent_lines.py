@@ -36,6 +36,8 @@ class RecentLines:
     def __init__(self, bytes_max: int) -> None:
         self.id = secrets.token_hex(8)
         """Tells a reader whether its position belongs to this buffer."""
+        self.first_line = ""
+        """The line with which the log began, even if it has been dropped."""
         self._bytes_max = bytes_max
         self._bytes = self._newest = self._drained = 0
         self._lines: deque[tuple[int, bytes]] = deque()
@@ -45,6 +47,7 @@ class RecentLines:
         encoded = line.encode(errors="replace")
         stored = encoded if len(encoded) <= LINE_BYTES_MAX else _shorten(line)
         with self._lock:
+            self.first_line = self.first_line or stored.decode()
             self._newest += 1
             self._lines.append((self._newest, stored))
             self._bytes += len(stored) + 1
@@ -64,6 +67,16 @@ class RecentLines:
             newest = self._newest
         lines = tuple(line.decode() for line in reversed(newer))
         return Batch(lines=lines, dropped=max(0, newest - after - len(lines))), newest
+
+    def find_line_after_loss(self) -> str | None:
+        """Returns the line after the newest dropped one: None if none was dropped, and empty if none follows."""
+        with self._lock:
+            wanted, oldest = self._newest, b""
+            for number, line in reversed(self._lines):
+                if number != wanted:
+                    break
+                wanted, oldest = wanted - 1, line
+        return oldest.decode() if wanted else None
 
     def drain(self, bytes_max: int = SENT_BYTES_MAX) -> Batch:
         """Returns the lines since the last call, or the newest of them that fit into a heartbeat."""

@@ -9,6 +9,7 @@ import typer
 
 from dwctl.credentials import now_unix_ms
 from dwctl.diagnosis.feeds import Feed, format_moment
+from dwctl.gaps import cut_result_error
 from dwctl.output import Output, print_line
 from dwctl.session import Client, ContextOption, as_document
 from dwd.base.escaping import escape_invisible
@@ -51,16 +52,31 @@ def logs(
     shown = (len(lines) if since else LATEST_DEFAULT) if limit is None else limit
     if len(lines) > shown and limit is None:
         sink.note("earlier lines are not shown; use --since or --limit")
-    for page in pages if since else ():
-        if page.complete_since_unix_ms > since_ms:
-            sink.note(f"{page.node} has all lines only since {format_moment(page.complete_since_unix_ms)}")
-    _print_lines(sink, lines[max(0, len(lines) - shown) :])
+    latest = lines[max(0, len(lines) - shown) :]
+    _print_lines(sink, latest)
+    is_cut = False
+    if (since or (request_id and not lines)) and limit != 0:
+        is_cut = _report_horizons(sink, pages, latest[0][0].unix_ms if len(latest) == limit else since_ms)
     for pages in rounds if follow else ():
         _print_lines(sink, _merge(pages))
     if not lines:
         sink.note("no lines match")
     if feed.has_gaps:
         raise typer.Exit(Exit.UNAVAILABLE)
+    if is_cut:
+        raise typer.Exit(Exit.FAILED)
+
+
+def _report_horizons(sink: Output, pages: list[FeedPage], since_ms: int) -> bool:
+    """Names the nodes whose logs begin after this time. Returns whether one has dropped lines, rather than started."""
+    late = [page for page in pages if page.complete_since_unix_ms > since_ms]
+    for page in late:
+        text = f"{page.node} has all lines only since {format_moment(page.complete_since_unix_ms)}"
+        if page.has_dropped_lines:
+            sink.error(cut_result_error(text, "use a shorter --since, or `journalctl -u dwd` on the node"))
+        else:
+            sink.note(f"{text}, when it started")
+    return any(page.has_dropped_lines for page in late)
 
 
 def _merge(pages: list[FeedPage]) -> list[tuple[LogLine, str]]:

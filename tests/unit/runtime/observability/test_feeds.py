@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -19,7 +20,7 @@ from dwd.base.feed_gaps import describe_gaps
 from dwd.base.redaction import REDACTED
 from dwd.meta.core.control.iam.details import IAM_API
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
-from dwd.runtime.observability import logs, recent_lines, sampling, tracing, watched_requests
+from dwd.runtime.observability import increments, logs, recent_lines, sampling, tracing, watched_requests
 from dwd.runtime.observability.recent_lines import Batch, RecentLines
 from dwd.runtime.observability.watched_requests import FILTERS_MAX, LEASE_SECONDS, RequestFilter
 from tests.support.fakes.manual_clock import ManualClock
@@ -170,3 +171,30 @@ def test_mc_may_not_trace_without_the_root_key_of_a_stand_in(
     credential = Mock(caller=Mock(user=user, admin=is_admin), session=Mock() if is_session else None)
     with pytest.raises(PermissionDenied, match="sessions" if is_session else "only the root key"):
         run_mortally(trace_route.open_trace(context, Mock(), credential))
+
+
+def test_log_tells_whether_lines_of_the_requested_level_were_dropped() -> None:
+    logs.configure(stream=io.StringIO())
+    log, clock = structlog.get_logger("dwd.test"), ManualClock()
+    log.warning("first")
+    start = read_feed(clock, logs={})
+    for _ in range(50):
+        log.info("hay")
+    everything, warnings = read_feed(clock, logs={}), read_feed(clock, logs={"level": "warning"})
+    assert [page.has_dropped_lines for page in (start, everything, warnings)] == [False, True, False]
+    assert warnings.complete_since_unix_ms == start.complete_since_unix_ms
+
+
+def test_log_is_complete_only_after_the_lines_that_a_child_dropped() -> None:
+    early, late = (f'{{"timestamp": "1970-01-01T00:00:0{second}Z"}}' for second in (1, 2))
+    recent_lines.ALL.add(early)
+    recent_lines.ALL.extend(Batch(lines=(late,), dropped=3))
+    page = read_feed(ManualClock(), logs={})
+    assert (page.has_dropped_lines, page.complete_since_unix_ms) == (True, 2_000)
+
+
+def test_hung_child_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(increments, "_gatherers", [lambda: asyncio.Event().wait()])
+    page, errors = read_feed(ManualClock(), logs={}), dict[str, str]()
+    page.node = "n2"
+    assert [gap for _ in range(2) for gap in describe_gaps(page, errors)] == ["a process of n2 did not answer"]

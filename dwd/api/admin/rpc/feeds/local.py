@@ -27,7 +27,7 @@ from dwd.runtime.observability.watched_requests import RequestFilter
 from dwd.runtime.turns import run_in_steps
 
 LINES_A_TURN = 50
-CHILDREN_SECONDS = 1.0
+CHILDREN_SECONDS = 2.0
 _KEY_FIELDS = ("key", "object")
 """The log fields that name an object."""
 HidesKeys = Callable[[str], bool]
@@ -40,8 +40,9 @@ async def read_local_feed(context: AdminContext, request: pb.ReadFeedRequest) ->
         buffer = recent_lines.ALL
     else:
         buffer = watched_requests.watch(_build_filter(view, request.filter.requests), context.clock.monotonic())
+    waiting = asyncio.timeout(CHILDREN_SECONDS)
     with suppress(TimeoutError):  # a hung child must not silence its node
-        async with asyncio.timeout(CHILDREN_SECONDS):
+        async with waiting:
             await increments.gather_process_metrics()  # the heartbeats also carry filters and lines
     is_continued = cursor.buffer == buffer.id
     batch, position = buffer.read(cursor.position if is_continued else 0)
@@ -49,6 +50,7 @@ async def read_local_feed(context: AdminContext, request: pb.ReadFeedRequest) ->
         cursor=pb.FeedCursor(buffer=buffer.id, position=position),
         missed=batch.dropped if is_continued else 0,
         was_interrupted=bool(cursor.buffer) and not is_continued,
+        has_silent_process=waiting.expired(),
     )
     hides_keys, lines = cache(partial(_hides_keys, view)), batch.lines
     if not is_log:
@@ -56,12 +58,23 @@ async def read_local_feed(context: AdminContext, request: pb.ReadFeedRequest) ->
         page.requests.extend(await run_in_steps(collect(requests, LINES_A_TURN)))
         return page
     if not is_continued:
-        page.complete_since_unix_ms = _read_time_ms(json.loads(lines[0])) if lines else context.clock.unix_ms()
+        page.complete_since_unix_ms, page.has_dropped_lines = _find_horizon(
+            request.filter.logs, context.clock.unix_ms()
+        )
         kept = set(lines)
         lines = (*(line for line in recent_lines.WARNINGS.read(0)[0].lines if line not in kept), *lines)
     selected = await run_in_steps(collect(_select_lines(lines, request.filter.logs, hides_keys), LINES_A_TURN))
     page.lines.extend(line for line in selected if line is not None)
     return page
+
+
+def _find_horizon(wanted: pb.LogFilter, now_ms: int) -> tuple[int, bool]:
+    """Returns since when this node has every line of the wanted level, and whether it has dropped earlier ones."""
+    buffers = (recent_lines.ALL, recent_lines.WARNINGS) if wanted.level in {"warning", "error"} else (recent_lines.ALL,)
+    after_losses = [buffer.find_line_after_loss() for buffer in buffers]
+    has_dropped = None not in after_losses
+    starts = after_losses if has_dropped else (recent_lines.ALL.first_line,)
+    return min(_read_time_ms(json.loads(line)) if line else now_ms for line in starts), has_dropped
 
 
 def _build_filter(view: ControlView, wanted: pb.RequestFilter) -> RequestFilter:
@@ -93,6 +106,7 @@ def _parse_request(view: ControlView, line: str, hides_keys: HidesKeys) -> pb.Tr
         fields["key"] = REDACTED
     if fields["reason"] and hides_keys(""):  # it can name the source of a copy, in any bucket
         fields["reason"] = ""
+    fields["reason"] = redact_text(fields["reason"])[0]  # a message of the REST API may quote a request's fields
     for name in ("bucket", "key", "reason", "address"):
         fields[name] = mask_card_numbers(_to_unicode(fields[name]))
     return pb.TracedRequest(**fields)
