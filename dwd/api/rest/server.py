@@ -30,6 +30,7 @@ from dwd.api.s3 import telemetry as gateway_telemetry
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
+from dwd.api.s3.refused_requests import describe_reason
 from dwd.api.s3.reply_writer import send
 from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
@@ -53,7 +54,7 @@ from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.objects.core.names import BUCKET_NAME, KEY
 from dwd.objects.ports import Objects
 from dwd.runtime.budget import ByteBudget
-from dwd.runtime.observability import sampling
+from dwd.runtime.observability import sampling, watched_requests
 from dwd.runtime.observability.refusals import Refusals
 from dwd.runtime.threads import start_thread_pool
 
@@ -391,6 +392,8 @@ class RestServer:
         repeatable = once or record.method != "POST"
         problem = build_problem_document(error, record.request_id, for_operator=for_operator, repeatable=repeatable)
         record.error = error.code
+        if watched_requests.BUFFERS:
+            record.reason = describe_reason(error, record)
         self._refusals.note(error, caller=record.caller, request=record.request_id)
         return Reply(status=problem["status"], headers=problem_headers(problem), body=encode(problem))
 

@@ -27,17 +27,11 @@ def is_refusal(status: int, record: AccessRecord) -> bool:
 def describe_refusal(
     error: DwError, status: int, target: str, headers: Mapping[str, str], record: AccessRecord, unix_ms: int
 ) -> Refusal:
-    if error.code == "security.locked_out" and isinstance(error.__context__, Unauthenticated):
-        error = error.__context__  # a lockout hides the cause from the client, but operators need it
-    message = error.message
-    if record.key:  # it may be personal data, and would make each object a separate cause
-        message = message.replace(f"{record.bucket}/{record.key}", f"{record.bucket}/KEY")
-        message = message.replace(repr(record.key), "'KEY'")
     return Refusal(
         key=_shorten(record.credential or _read_claimed_key(target, headers)),
         user=record.caller,
-        code=error.code,
-        message=_shorten(mask_card_numbers(message[: 2 * MESSAGE_CHARACTERS_MAX]), MESSAGE_CHARACTERS_MAX),
+        code=_find_cause(error).code,
+        message=describe_reason(error, record),
         status=status,
         s3_code=record.s3_error,
         operation=record.operation,
@@ -47,6 +41,21 @@ def describe_refusal(
         request_id=record.request_id,
         unix_ms=unix_ms,
     )
+
+
+def describe_reason(error: DwError, record: AccessRecord) -> str:
+    """Returns why a request through S3 or REST was refused, as operators may read it."""
+    message = _find_cause(error).message
+    if record.key:  # it may be personal data, and would make each object a separate cause
+        message = message.replace(f"{record.bucket}/{record.key}", f"{record.bucket}/KEY")
+        message = message.replace(repr(record.key), "'KEY'")
+    return _shorten(mask_card_numbers(message[: 2 * MESSAGE_CHARACTERS_MAX]), MESSAGE_CHARACTERS_MAX)
+
+
+def _find_cause(error: DwError) -> DwError:
+    """Returns the error behind a lockout. The client does not learn it, but operators need it."""
+    cause = error.__context__
+    return cause if error.code == "security.locked_out" and isinstance(cause, Unauthenticated) else error
 
 
 def _read_claimed_key(target: str, headers: Mapping[str, str]) -> str:

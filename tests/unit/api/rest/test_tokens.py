@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from dwd.meta.core.control.rows import Standing, TokenRole, UserRow
 from dwd.meta.freshness import Freshness
 from dwd.net.http.proxies import Sender
 from dwd.raft.status import GroupStatus
+from dwd.runtime.observability import watched_requests
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.rest import CLOCK, MemoryTokens, Rest, rest
@@ -208,3 +210,13 @@ def test_bucket_fills_again_and_callers_are_forgotten() -> None:
     for number in range(CALLERS_MAX + 5):
         rates.take(str(number), 200.0)
     assert len(known) == CALLERS_MAX
+
+
+async def test_trace_gives_the_reason_of_a_refusal(api: Rest) -> None:
+    buffer = watched_requests.watch(watched_requests.RequestFilter(), CLOCK.monotonic())
+    try:
+        await api.call("GET", PAGE, token=api.tokens.add(standing=Standing.DISABLED))
+        await api.call("GET", PAGE)  # the first request has ended once this one is answered
+    finally:
+        watched_requests.adopt_filters(())
+    assert "revoked" in json.loads(buffer.read(0)[0].lines[0])["reason"]
