@@ -18,7 +18,7 @@ from dwctl import main
 from dwctl.client import AdminClient
 from dwctl.cmdline import effects, tree
 from dwctl.cmdline.shared import PREFIX
-from dwctl.cmdline.suggestions import SYNONYMS
+from dwctl.cmdline.suggestions import SYNONYMS, suggest_commands
 from dwctl.commands.blocks import device
 from dwctl.main import command_tree
 from dwctl.tables import list_row_identifiers, table
@@ -38,6 +38,11 @@ def stage(tmp_path: Path) -> Iterator[Path]:
     (folder := tmp_path / "stage").mkdir()
     with staged(folder):
         yield folder
+
+
+@pytest.fixture(scope="module")
+def commands() -> list[str]:
+    return [words for words, _ in tree.walk_commands(tree.build_command_tree(main.command_tree()))]
 
 
 @pytest.fixture
@@ -209,8 +214,64 @@ def test_a_misspelt_command_gets_a_suggestion(dwctl: Dwctl, said: str, meant: st
 
 
 @pytest.mark.slow
-def test_every_synonym_leads_to_commands_that_exist() -> None:
-    commands = [words for words, _ in tree.walk_commands(tree.build_command_tree(main.command_tree()))]
+@pytest.mark.parametrize(
+    ("guess", "useful"),
+    [
+        ("ls", "bucket list"),
+        ("mb", "bucket create"),
+        ("rb", "bucket delete"),
+        ("cp", "object cp"),
+        ("cat", "object get"),
+        ("rm", "object delete"),
+        ("mirror", "bucket mirror"),
+        ("anonymous", "bucket set"),
+        ("ilm", "lifecycle"),
+        ("retention", "bucket set"),
+        ("legalhold", "compliance hold place"),
+        ("encrypt", "bucket set"),
+        ("pipe", "object put"),
+        ("admin info", "status"),
+        ("admin service restart", "node restart"),
+        ("get nodes", "node list"),
+        ("get pods", "node list"),
+        ("describe node", "node show"),
+        ("drain", "node drain"),
+        ("cordon", "node maintenance on"),
+        ("rollout", "node restart"),
+        ("edit", "apply"),
+        ("cluster-info", "status"),
+        ("config use-context", "context use"),
+        ("health", "status"),
+        ("df", "du"),
+        ("disk", "device"),
+        ("osd tree", "topology tree"),
+        ("osd out", "device drain"),
+        ("osd df", "device list"),
+        ("pg stat", "heal status"),
+        ("mon stat", "raft status"),
+        ("crash ls", "logs"),
+        ("balancer", "layout plan"),
+        ("orch", "node"),
+        ("list", "node list"),
+        ("switchover", "failover leader"),
+        ("failback", "failover back"),
+        ("reinit", "node replace"),
+        ("reload", "settings set"),
+        ("history", "failover history"),
+        ("edit-config", "settings set"),
+        ("backup restore", "restore"),
+    ],
+)
+def test_guess_from_mc_kubectl_ceph_or_patronictl_gets_a_useful_hint(
+    commands: list[str], guess: str, useful: str
+) -> None:
+    words = guess.split()
+    known = [words.pop(0)] if words[0] in commands else []
+    assert useful in suggest_commands(known, words, commands)
+
+
+@pytest.mark.slow
+def test_every_synonym_leads_to_commands_that_exist(commands: list[str]) -> None:
     known = {"--version", *commands, *(command.split()[-1] for command in commands)}
     assert {name for names in SYNONYMS.values() for name in names} <= known
 
