@@ -14,6 +14,18 @@ from playwright.sync_api import expect
 from dwctl.dev.layout import free_ports
 from tests.console.chromium import PICTURES, SIZES, chromium, examine, wait_live
 from tests.console.company import running_company
+from tests.console.oidc_pages import authenticate, new_tab, running_provider
+from tests.support.daemons.directories import (
+    BASE,
+    LOOKUP,
+    LOOKUP_WORD,
+    WORD,
+    group,
+    group_dn,
+    person,
+    person_dn,
+    run_slapd,
+)
 from tests.support.daemons.harness import until
 from tests.support.daemons.nginx import NGINX, running_nginx
 from tests.support.s3.certificate import self_signed
@@ -238,6 +250,35 @@ def test_emptied_bucket_leads_from_its_alert_to_the_undo(company, name, operator
     follow(operator, "Plan the undo")
     follow(operator, "Start this job", "button")
     until("the objects are back", lambda: company.s3.list_objects_v2(Bucket=name)["KeyCount"] == len(keys))
+
+
+def test_directory_user_signs_in_and_creates_a_key(company, open_tab, tmp_path):
+    with run_slapd(tmp_path, person("cat") + group("staff", person_dn("cat"))) as slapd:
+        server = f"--server={slapd.tls_url}", f"--ca-file={slapd.authority}", f"--user-base={BASE}"
+        company.do("ldap", "set", *server, f"--bind-dn={LOOKUP}", f"--password-file={company.write(LOOKUP_WORD)}")
+        try:
+            company.do("ldap", "attach", group_dn("staff"), "--policy=readwrite")
+            tab = open_tab("/ui")
+            tab.get_by_label("Company account").fill("cat")
+            tab.get_by_label("Password").fill(WORD)
+            find(tab, "Sign in").click()
+            expect(tab.locator(".person b")).to_have_text("cat")
+            follow(tab, "Access keys")
+            find(tab, "Create key").click()
+            expect(tab.locator("#secret")).to_be_visible()
+        finally:
+            company.do("ldap", "delete", "--yes")  # the other tests expect the form for keys
+
+
+def test_oidc_operator_returns_through_the_proxy_and_creates_a_key(company, name, browser):
+    company.do("user", "create", name)
+    with running_provider(company):
+        (tab := new_tab(browser)).goto(f"{company.origin}/ui/users/{name}")
+        follow(tab, "Sign in with corp")
+        authenticate(tab, "admin-al")
+        expect(tab).to_have_url(f"{company.origin}/ui/users/{name}")
+        find(tab, "Create key").click()
+        expect(tab.locator("#secret")).to_be_visible()
 
 
 def test_firefox_does_the_tasks_of_both_consoles(company, name, key, tmp_path):

@@ -8,10 +8,9 @@ from urllib.request import urlopen
 import pytest
 from playwright.sync_api import expect
 
-from dwctl.dev.layout import free_ports
 from tests.console.chromium import chromium, examine
 from tests.console.company import create_own_key, home_policy, running_company
-from tests.console.oidc_pages import SCRIPT, authenticate, new_tab
+from tests.console.oidc_pages import authenticate, new_tab, running_provider
 from tests.console.staging import MARKUP_KEY
 from tests.console.visitor import Visitor
 from tests.support.daemons.directories import (
@@ -26,7 +25,6 @@ from tests.support.daemons.directories import (
     run_slapd,
 )
 from tests.support.daemons.harness import until
-from tests.support.s3.second_servers import PROGRAMS, program, running
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 
@@ -106,16 +104,7 @@ def test_user_works_with_files_and_keys(company, browser):
 
 @pytest.fixture
 def provider(company):
-    if not (modules := PROGRAMS.absolute().parent / "javascript/node_modules").joinpath("oidc-provider").is_dir():
-        pytest.skip("oidc-provider is not installed: run `make s3`")
-    root, (port,) = company.node.root, free_ports(1)
-    (root / "node_modules").symlink_to(modules)
-    (script := root / SCRIPT.name).write_text(SCRIPT.read_text())
-    command = [program("node"), str(script), str(port), f"{company.origin}/ui/sign-in/oidc/corp"]
-    with running(command, log := root / "provider.log"):
-        until("the provider listens", lambda: "listening" in log.read_text())
-        company.do("oidc", "set", "corp", f"--issuer=http://localhost:{port}", "--audience=dwd")
-        company.do("oidc", "sign-on", "corp", "--client-id=dwd", "--scope=groups", "--role=admin:groups=admin")
+    with running_provider(company):
         yield
 
 
