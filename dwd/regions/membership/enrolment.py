@@ -9,13 +9,15 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
+import structlog
+
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.commands import ChangeIam
+from dwd.meta.core.control.commands import ChangeIam, DeleteAccessKey
 from dwd.meta.core.control.iam.entities import IamEdit
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
@@ -29,12 +31,14 @@ from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundl
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.messages import Acceptance, Application
-from dwd.regions.membership.namesakes import is_empty, list_iam_names, plan_merges
+from dwd.regions.membership.namesakes import is_empty, list_iam_names, list_shared_keys, plan_merges
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.membership.rpc.links import send_join_request
 from dwd.runtime.turns import run_in_steps
 
 EDITS_PER_COMMAND = 100
+
+_log = structlog.get_logger("dwd.regions")
 
 
 @frozen
@@ -110,7 +114,14 @@ class Enrolment:
             if reply.as_minio != application.as_minio:
                 await self._change_meaning(application, deadline)
             await take_settings(reply.settings)
+        await self._give_up_keys(reply.taken_keys, deadline)
         return await self.paxos.learn(reply.charter, deadline=deadline)
+
+    async def _give_up_keys(self, key_ids: Sequence[str], deadline: float) -> None:
+        """Deletes keys while that is still a local change. Their secrets and limits would replace the older ones."""
+        for key_id in key_ids:
+            await self.meta.control(DeleteAccessKey(access_key=key_id), deadline=deadline)
+            _log.warning("the inviting region's key replaces this cluster's", key=key_id, hint="use that key's secret")
 
     async def _change_meaning(self, application: Application, deadline: float) -> None:
         await self.meta.refresh_view(deadline=deadline)
@@ -156,17 +167,18 @@ class Enrolment:
         is_new = admitted != charter  # a newcomer whose answer was lost is a voter already, and cannot vote yet
         merges: list[IamEdit] = []
         settings: tuple[SettingEdit, ...] = ()
+        taken_keys: tuple[str, ...] = ()
         if not any(region.cluster == application.cluster and region.witness for region in admitted.members()):
             await self.meta.refresh_view(deadline=deadline)
             names = await run_in_steps(list_iam_names(self.meta.view))
             merges = plan_merges(names, application.names, application.merged if is_new else ("*",))
-            settings = list_settings()
+            settings, taken_keys = list_settings(), list_shared_keys(names, application.names)
         if is_new:
             charter = await self.paxos.change(amend, deadline=deadline)
         for start in range(0, len(merges), EDITS_PER_COMMAND):  # only after the vote, because they can end grants
             command = ChangeIam(edits=tuple(merges[start : start + EDITS_PER_COMMAND]))
             await self.meta.control(command, deadline=deadline)
-        return Acceptance(charter=encode_charter(charter), as_minio=as_minio, settings=settings)
+        return Acceptance(charter=encode_charter(charter), as_minio=as_minio, settings=settings, taken_keys=taken_keys)
 
     async def _read_authorities(self, deadline: float) -> str:
         return format_ca_bundle(await self.meta.read(GetTopology(), deadline=deadline))

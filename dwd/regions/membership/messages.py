@@ -44,13 +44,15 @@ class Ballot(Ask[CharterRow]):
 
 @frozen
 class IamName:
-    """A name in a cluster, such as user/ann or policy/backup. A deleted user is called deleted/DIGEST."""
+    """A name in a cluster, such as user/ann or key/admin. A deleted user is called deleted/DIGEST."""
 
     name: str
     meaning: str = ""
     """If it is set and equal in two clusters, merging both gives nobody new access."""
     generations: tuple[int, ...] = ()
     """Those of a user, as in `dwd.objects.iam.generations`."""
+    limits: tuple[str, ...] = ()
+    """What may take rights from an administrator: being disabled, policies and groups."""
 
 
 @frozen
@@ -81,6 +83,8 @@ class Acceptance:
     charter: bytes
     as_minio: bool
     settings: tuple[SettingEdit, ...]
+    taken_keys: tuple[str, ...] = ()
+    """The IDs of the access keys that both clusters have. The joining cluster gives up its own."""
 
 
 @frozen

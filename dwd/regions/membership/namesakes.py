@@ -1,4 +1,4 @@
-"""Finds the users, groups, roles, policies and providers that a join would merge only because they share a name."""
+"""Finds the users, access keys and other IAM entities that a join would merge only because they share a name."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from dwd.meta.core.control.iam.details import INLINE
 from dwd.meta.core.control.iam.entities import (
     AUDIENCES,
     AUTHORITY,
+    DISABLED,
     DOCUMENT,
     INTERNAL_USERS,
     ISSUER,
@@ -20,6 +21,7 @@ from dwd.meta.core.control.iam.entities import (
     IamEdit,
     is_ldap_user,
 )
+from dwd.meta.core.control.rows import Standing, UserRow
 from dwd.meta.view import ControlView
 from dwd.objects.iam.generations import (
     NO_GENERATION,
@@ -34,9 +36,9 @@ from dwd.regions.membership.messages import IamName
 NAMES_SHOWN_MAX = 50
 _USERS_A_STEP = 200
 _DIGEST_DIGITS = 32
-_USER, _DELETED = "user/", "deleted/"
+_USER, _KEY, _DELETED = "user/", "key/", "deleted/"
 _ADMINISTRATOR = "administrator"
-"""The meaning of every administrator, who has access to all regions after a join anyway."""
+"""The meaning of every administrator and their keys, which have access to all regions after a join anyway."""
 _DEFINING_ATTRIBUTES = {
     Entity.POLICY: (DOCUMENT,),
     Entity.PROVIDER: (ISSUER, AUDIENCES, AUTHORITY),
@@ -59,9 +61,16 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
                 name=_USER + user.name,
                 meaning=_ADMINISTRATOR if user.admin else "",
                 generations=tuple(sorted({*harmless, *list_generations(view, user.name)})),
+                limits=_list_limits(view, user) if user.admin else (),
             )
             for user, _, _ in rows
             if user.name not in INTERNAL_USERS and not is_ldap_user(user.name)
+        )
+        names += (
+            IamName(name=_KEY + key.access_key, meaning=_ADMINISTRATOR if user.admin else _USER + user.name)
+            for user, _, key_ids in rows
+            if key_ids and user.name not in INTERNAL_USERS
+            for key in view.user_keys(user.name)
         )
         after = rows[-1][0].name
         yield
@@ -72,6 +81,18 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
             names.append(IamName(name=f"{kind.label}/{name}", meaning=meaning))
             yield
     return names
+
+
+def _list_limits(view: ControlView, user: UserRow) -> tuple[str, ...]:
+    prefixes = (INLINE, Entity.POLICY.reference(""), Entity.GROUP.reference(""))
+    attached = tuple(name for name in view.iam_attributes(Entity.USER, user.name) if name.startswith(prefixes))
+    return attached if user.standing is Standing.ENABLED else (DISABLED, *attached)
+
+
+def list_shared_keys(own: Sequence[IamName], joining: Sequence[IamName]) -> tuple[str, ...]:
+    """Returns the IDs of the access keys that both clusters have."""
+    shared = {entry.name for entry in own} & {entry.name for entry in joining}
+    return tuple(sorted(name.removeprefix(_KEY) for name in shared if name.startswith(_KEY)))
 
 
 def is_empty(view: ControlView, names: Sequence[IamName]) -> bool:
@@ -94,9 +115,7 @@ def plan_merges(own: Sequence[IamName], joining: Sequence[IamName], merged: Coll
     known = {entry.name: entry for entry in own}
     pairs = [(known[entry.name], entry) for entry in joining if entry.name in known]
     namesakes = [
-        ours.name
-        for ours, theirs in pairs
-        if not ours.name.startswith(_DELETED) and not (ours.meaning and ours.meaning == theirs.meaning)
+        ours.name for ours, theirs in pairs if not ours.name.startswith(_DELETED) and not _is_harmless(ours, theirs)
     ]
     successors = [*_list_successors(own, joining), *_list_successors(joining, own)]
     _require_declared(namesakes, successors, merged)
@@ -105,6 +124,11 @@ def plan_merges(own: Sequence[IamName], joining: Sequence[IamName], merged: Coll
         for ours, theirs in pairs
         if ours.generations != theirs.generations
     ]
+
+
+def _is_harmless(own: IamName, joining: IamName) -> bool:
+    """Returns whether merging both gives nobody new access, and takes none from the inviting region's clients."""
+    return bool(own.meaning) and own.meaning == joining.meaning and set(joining.limits) <= set(own.limits)
 
 
 def _list_successors(here: Sequence[IamName], there: Sequence[IamName]) -> Iterator[str]:

@@ -26,7 +26,7 @@ from dwd.pb.meta.v1 import federation_pb2 as dwd_dot_meta_dot_v1_dot_federation_
 from dwd.pb.meta.v1 import setting_changes_pb2 as dwd_dot_meta_dot_v1_dot_setting__changes__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/federation/v1/links.proto\x12\x11\x64wd.federation.v1\x1a\x1c\x64wd/meta/v1/federation.proto\x1a!dwd/meta/v1/setting_changes.proto\"0\n\x0b\x43harterNews\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\"-\n\x08Greeting\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\";\n\x06\x42\x61llot\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"=\n\x07IamName\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07meaning\x18\x02 \x01(\t\x12\x13\n\x0bgenerations\x18\x03 \x03(\x03\"\xe0\x01\n\x0b\x41pplication\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x13\n\x0b\x61uthorities\x18\x03 \x01(\t\x12\x13\n\x0bhas_buckets\x18\x04 \x01(\x08\x12\x0f\n\x07version\x18\x05 \x01(\x03\x12\x10\n\x08\x61s_minio\x18\x06 \x01(\x08\x12\x13\n\x0blists_names\x18\x07 \x01(\x08\x12)\n\x05names\x18\x08 \x03(\x0b\x32\x1a.dwd.federation.v1.IamName\x12\x0e\n\x06merged\x18\t \x03(\t\x12\x10\n\x08is_empty\x18\n \x01(\x08\"[\n\nAcceptance\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\x12\x10\n\x08\x61s_minio\x18\x03 \x01(\x08\x12*\n\x08settings\x18\x04 \x03(\x0b\x32\x18.dwd.meta.v1.SettingEdit\"\x1b\n\x0bNodeIdReply\x12\x0c\n\x04node\x18\x01 \x01(\x06\"\x0b\n\tAskNodeId\"@\n\x11ListenerAddresses\x12+\n\tlisteners\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\"\x0e\n\x0c\x41skListeners\"&\n\x05Route\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\x06\"L\n\x0cReportRoutes\x12(\n\x06routes\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\x12\x12\n\nis_proxied\x18\x02 \x01(\x08\"G\n\x0eOfferedAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0e\n\x06secret\x18\x02 \x01(\t\" \n\x0e\x41\x63\x63ountsDigest\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\"D\n\rOfferAccounts\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\"`\n\x0c\x41\x63\x63ountsPage\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\x12\r\n\x05until\x18\x02 \x01(\x03\x12\x0c\n\x04more\x18\x03 \x01(\x08\"-\n\x0b\x41skAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\".\n\x0c\x41nchoredRoot\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\".\n\x0b\x41nchorRoots\x12\r\n\x05roots\x18\x01 \x03(\x0c\x12\x10\n\x08restarts\x18\x02 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/federation/v1/links.proto\x12\x11\x64wd.federation.v1\x1a\x1c\x64wd/meta/v1/federation.proto\x1a!dwd/meta/v1/setting_changes.proto\"0\n\x0b\x43harterNews\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\"-\n\x08Greeting\x12\x10\n\x08revision\x18\x01 \x01(\x03\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\";\n\x06\x42\x61llot\x12\x0f\n\x07\x63harter\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62\x61llot\x18\x02 \x01(\x03\x12\x10\n\x08proposal\x18\x03 \x01(\x0c\"M\n\x07IamName\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07meaning\x18\x02 \x01(\t\x12\x13\n\x0bgenerations\x18\x03 \x03(\x03\x12\x0e\n\x06limits\x18\x04 \x03(\t\"\xe0\x01\n\x0b\x41pplication\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x13\n\x0b\x61uthorities\x18\x03 \x01(\t\x12\x13\n\x0bhas_buckets\x18\x04 \x01(\x08\x12\x0f\n\x07version\x18\x05 \x01(\x03\x12\x10\n\x08\x61s_minio\x18\x06 \x01(\x08\x12\x13\n\x0blists_names\x18\x07 \x01(\x08\x12)\n\x05names\x18\x08 \x03(\x0b\x32\x1a.dwd.federation.v1.IamName\x12\x0e\n\x06merged\x18\t \x03(\t\x12\x10\n\x08is_empty\x18\n \x01(\x08\"o\n\nAcceptance\x12\x0f\n\x07\x63harter\x18\x02 \x01(\x0c\x12\x10\n\x08\x61s_minio\x18\x03 \x01(\x08\x12*\n\x08settings\x18\x04 \x03(\x0b\x32\x18.dwd.meta.v1.SettingEdit\x12\x12\n\ntaken_keys\x18\x05 \x03(\t\"\x1b\n\x0bNodeIdReply\x12\x0c\n\x04node\x18\x01 \x01(\x06\"\x0b\n\tAskNodeId\"@\n\x11ListenerAddresses\x12+\n\tlisteners\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\"\x0e\n\x0c\x41skListeners\"&\n\x05Route\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\x06\"L\n\x0cReportRoutes\x12(\n\x06routes\x18\x01 \x03(\x0b\x32\x18.dwd.federation.v1.Route\x12\x12\n\nis_proxied\x18\x02 \x01(\x08\"G\n\x0eOfferedAccount\x12%\n\x07\x61\x63\x63ount\x18\x01 \x01(\x0b\x32\x14.dwd.meta.v1.Account\x12\x0e\n\x06secret\x18\x02 \x01(\t\" \n\x0e\x41\x63\x63ountsDigest\x12\x0e\n\x06\x64igest\x18\x01 \x01(\x0c\"D\n\rOfferAccounts\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\"`\n\x0c\x41\x63\x63ountsPage\x12\x33\n\x08\x61\x63\x63ounts\x18\x01 \x03(\x0b\x32!.dwd.federation.v1.OfferedAccount\x12\r\n\x05until\x18\x02 \x01(\x03\x12\x0c\n\x04more\x18\x03 \x01(\x08\"-\n\x0b\x41skAccounts\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x03\x12\x0f\n\x07revoked\x18\x02 \x01(\x08\".\n\x0c\x41nchoredRoot\x12\x0e\n\x06number\x18\x01 \x01(\x03\x12\x0e\n\x06\x64igest\x18\x02 \x01(\x0c\".\n\x0b\x41nchorRoots\x12\r\n\x05roots\x18\x01 \x03(\x0c\x12\x10\n\x08restarts\x18\x02 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -40,35 +40,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BALLOT']._serialized_start=214
   _globals['_BALLOT']._serialized_end=273
   _globals['_IAMNAME']._serialized_start=275
-  _globals['_IAMNAME']._serialized_end=336
-  _globals['_APPLICATION']._serialized_start=339
-  _globals['_APPLICATION']._serialized_end=563
-  _globals['_ACCEPTANCE']._serialized_start=565
-  _globals['_ACCEPTANCE']._serialized_end=656
-  _globals['_NODEIDREPLY']._serialized_start=658
-  _globals['_NODEIDREPLY']._serialized_end=685
-  _globals['_ASKNODEID']._serialized_start=687
-  _globals['_ASKNODEID']._serialized_end=698
-  _globals['_LISTENERADDRESSES']._serialized_start=700
-  _globals['_LISTENERADDRESSES']._serialized_end=764
-  _globals['_ASKLISTENERS']._serialized_start=766
-  _globals['_ASKLISTENERS']._serialized_end=780
-  _globals['_ROUTE']._serialized_start=782
-  _globals['_ROUTE']._serialized_end=820
-  _globals['_REPORTROUTES']._serialized_start=822
-  _globals['_REPORTROUTES']._serialized_end=898
-  _globals['_OFFEREDACCOUNT']._serialized_start=900
-  _globals['_OFFEREDACCOUNT']._serialized_end=971
-  _globals['_ACCOUNTSDIGEST']._serialized_start=973
-  _globals['_ACCOUNTSDIGEST']._serialized_end=1005
-  _globals['_OFFERACCOUNTS']._serialized_start=1007
-  _globals['_OFFERACCOUNTS']._serialized_end=1075
-  _globals['_ACCOUNTSPAGE']._serialized_start=1077
-  _globals['_ACCOUNTSPAGE']._serialized_end=1173
-  _globals['_ASKACCOUNTS']._serialized_start=1175
-  _globals['_ASKACCOUNTS']._serialized_end=1220
-  _globals['_ANCHOREDROOT']._serialized_start=1222
-  _globals['_ANCHOREDROOT']._serialized_end=1268
-  _globals['_ANCHORROOTS']._serialized_start=1270
-  _globals['_ANCHORROOTS']._serialized_end=1316
+  _globals['_IAMNAME']._serialized_end=352
+  _globals['_APPLICATION']._serialized_start=355
+  _globals['_APPLICATION']._serialized_end=579
+  _globals['_ACCEPTANCE']._serialized_start=581
+  _globals['_ACCEPTANCE']._serialized_end=692
+  _globals['_NODEIDREPLY']._serialized_start=694
+  _globals['_NODEIDREPLY']._serialized_end=721
+  _globals['_ASKNODEID']._serialized_start=723
+  _globals['_ASKNODEID']._serialized_end=734
+  _globals['_LISTENERADDRESSES']._serialized_start=736
+  _globals['_LISTENERADDRESSES']._serialized_end=800
+  _globals['_ASKLISTENERS']._serialized_start=802
+  _globals['_ASKLISTENERS']._serialized_end=816
+  _globals['_ROUTE']._serialized_start=818
+  _globals['_ROUTE']._serialized_end=856
+  _globals['_REPORTROUTES']._serialized_start=858
+  _globals['_REPORTROUTES']._serialized_end=934
+  _globals['_OFFEREDACCOUNT']._serialized_start=936
+  _globals['_OFFEREDACCOUNT']._serialized_end=1007
+  _globals['_ACCOUNTSDIGEST']._serialized_start=1009
+  _globals['_ACCOUNTSDIGEST']._serialized_end=1041
+  _globals['_OFFERACCOUNTS']._serialized_start=1043
+  _globals['_OFFERACCOUNTS']._serialized_end=1111
+  _globals['_ACCOUNTSPAGE']._serialized_start=1113
+  _globals['_ACCOUNTSPAGE']._serialized_end=1209
+  _globals['_ASKACCOUNTS']._serialized_start=1211
+  _globals['_ASKACCOUNTS']._serialized_end=1256
+  _globals['_ANCHOREDROOT']._serialized_start=1258
+  _globals['_ANCHOREDROOT']._serialized_end=1304
+  _globals['_ANCHORROOTS']._serialized_start=1306
+  _globals['_ANCHORROOTS']._serialized_end=1352
 # @@protoc_insertion_point(module_scope)

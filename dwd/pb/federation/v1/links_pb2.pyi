@@ -98,20 +98,24 @@ class IamName(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     MEANING_FIELD_NUMBER: _builtins.int
     GENERATIONS_FIELD_NUMBER: _builtins.int
+    LIMITS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     meaning: _builtins.str
     @_builtins.property
     def generations(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def limits(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         meaning: _builtins.str = ...,
         generations: _abc.Iterable[_builtins.int] | None = ...,
+        limits: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["generations", b"generations", "meaning", b"meaning", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["generations", b"generations", "limits", b"limits", "meaning", b"meaning", "name", b"name"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -173,20 +177,24 @@ class Acceptance(_message.Message):
     CHARTER_FIELD_NUMBER: _builtins.int
     AS_MINIO_FIELD_NUMBER: _builtins.int
     SETTINGS_FIELD_NUMBER: _builtins.int
+    TAKEN_KEYS_FIELD_NUMBER: _builtins.int
     charter: _builtins.bytes
     as_minio: _builtins.bool
     @_builtins.property
     def settings(self) -> _containers.RepeatedCompositeFieldContainer[_setting_changes_pb2.SettingEdit]: ...
+    @_builtins.property
+    def taken_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
         charter: _builtins.bytes = ...,
         as_minio: _builtins.bool = ...,
         settings: _abc.Iterable[_setting_changes_pb2.SettingEdit] | None = ...,
+        taken_keys: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "charter", b"charter", "settings", b"settings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "charter", b"charter", "settings", b"settings", "taken_keys", b"taken_keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

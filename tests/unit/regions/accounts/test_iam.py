@@ -325,6 +325,34 @@ async def test_join_refuses_names_that_both_clusters_use_for_different_things(re
     change.assert_awaited_once()
 
 
+async def test_join_keeps_the_keys_and_administrators_of_the_inviting_region(regions, tmp_path, monkeypatch) -> None:
+    both, eu, _ = regions
+    enrolment, other = both.sites[0].parts.enrolment, both.sites[1].region
+    monkeypatch.setattr(config_changes, "admit", lambda charter, **_: replace(charter, revision=charter.revision + 1))
+    monkeypatch.setattr(type(enrolment.paxos), "change", AsyncMock(return_value=eu.node.meta.view.federation().charter))
+    async with object_node(tmp_path / "new") as node, serving(node) as new:
+        for site, user in ((eu, "ann"), (new, "bob")):
+            await site.admin("CreateUser", name="root", admin=True)
+            await site.admin("CreateUser", name=user)
+            for owner, key_id in (("root", "admin"), (user, "app"), (user, user)):
+                await site.key(owner, id=key_id, secret=f"secret of {user}")
+        await users.set_user(new.context, "root", enabled=False)
+        names = tuple(run_to_completion(list_iam_names(node.meta.view)))
+    application = Application(
+        cluster=other.cluster,
+        endpoints=(),
+        authorities=other.authorities,
+        has_buckets=False,
+        version=NEWEST,
+        lists_names=True,
+        names=names,
+        merged=(f"user/{USER}",),
+    )
+    with pytest.raises(SafetyRefused, match="have key/app, user/root, and"):
+        await enrolment.admit("token", application)
+    assert (await enrolment.admit("token", replace(application, merged=("*",)))).taken_keys == ("admin", "app")
+
+
 async def test_users_are_merged_only_after_the_vote_and_also_on_a_retry(regions, monkeypatch) -> None:
     both, eu, _ = regions
     enrolment, other, view = both.sites[0].parts.enrolment, both.sites[1].region, eu.node.meta.view
