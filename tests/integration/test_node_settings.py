@@ -106,8 +106,10 @@ def test_standby_is_ready_only_once_the_clients_of_its_source_can_use_it(tmp_pat
         world.dwctl("eu", "certificate", "set", *map(str, good)).good()
         assert "s3.domain is s3.test in eu" in (warnings := list_warnings())
         assert "no TLS certificate" in warnings
-        world.dwctl("us", "settings", "set", "s3.domain", "s3.test").good()
-        world.dwctl("us", "certificate", "set", *map(str, narrow)).good()
+        world.dwctl("us", "certificate", "set", *map(str, make_certificate(tmp_path / "other", "us.test"))).good()
+        until("all names are missing", lambda: "the certificate of us lacks *.s3.test" in list_warnings())
+        world.dwctl("us", "certificate", "set", *map(str, narrow), "--yes").good()
+        world.dwctl("us", "settings", "set", "s3.domain", "s3.test", "--yes").good()
         until("one name is missing", lambda: "(https://bucket.s3.test): the certificate lacks" in list_warnings())
         name = world.dwctl("eu", "settings", "get", "tls.s3_certificate_id").good().json["value"]
         until("us has eu's", lambda: world.dwctl("us", "settings", "set", "tls.s3_certificate_id", name).good())

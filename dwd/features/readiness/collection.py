@@ -28,7 +28,7 @@ from dwd.features.backup.catalogue.entries import POLICY_KIND
 from dwd.features.compliance.usage import TOTP_RECORDS
 from dwd.features.context import FeatureContext
 from dwd.features.readiness import protection
-from dwd.features.readiness.connections import try_connections
+from dwd.features.readiness.connections import fetch_certificate_names, try_connections
 from dwd.features.readiness.node_settings import fetch_node_settings, find_setting_weaknesses
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.backup_rules import Saved
@@ -38,6 +38,7 @@ from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.failover.core.facts import Weakness
 from dwd.regions.failover.core.inventory import (
     BACKED_UP,
+    CERTIFICATE_NAMES,
     CONNECTIONS,
     DEFAULTS,
     NO_FACTOR,
@@ -71,6 +72,8 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     sections = {kind.name: await _digest_entries(context, kind) for kind in regional if kind.handler}
     sections |= _read_settings(context.meta.view.topology(), node_settings := list(context.settings()))
     sections[CONNECTIONS] = await try_connections(context)
+    if (names := await fetch_certificate_names(context)) is not None:
+        sections[CERTIFICATE_NAMES] = dict.fromkeys(names, "")
     sections[NOTIFICATIONS] = await _digest_notifications(context)
     sections[SECOND_FACTORS] = await collect_second_factors(context)
     sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
@@ -94,7 +97,14 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
         is_unavailable=status.health == "unavailable",
         weaknesses=weaknesses[: protection.WEAKNESSES_MAX],
         noticed_settings=noticed,
+        s3_ports=_list_s3_ports(context.meta.view.topology()),
+        public_url=context.s3().public_url,
     )
+
+
+def _list_s3_ports(topology: Topology) -> tuple[int, ...]:
+    ports = (node.addresses.s3.rpartition(":")[2] for node in topology.nodes)
+    return tuple(sorted({int(port) for port in ports if port.isdecimal()}))
 
 
 def _is_configuration(kind: Kind) -> bool:

@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from contextlib import closing, suppress
 from dataclasses import replace
 from urllib.parse import urlsplit
+
+from cryptography import x509
 
 from dwd.api.s3.connection_trial import TRIAL_HEADER
 from dwd.features.context import FeatureContext
 from dwd.features.s3_address import wait_for_s3_address
 from dwd.net.http.tls import new_unverified_context
-from dwd.net.pki.host_names import covers_host, explain_invalid_period
+from dwd.net.pki.host_names import covers_host, explain_invalid_period, list_host_names
 from dwd.net.pki.peers import load_certificate
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
@@ -25,7 +28,7 @@ from dwd.runtime.config.values import Address
 TRIAL_SECONDS = 2.0
 BUCKET = "bucket"
 _ANY_HOST = "host"
-"""Stands for the names and addresses that differ between regions. A certificate need not cover it."""
+"""Stands for the names that no setting gives. They are compared with the help of `fetch_certificate_names`."""
 
 
 async def try_connections(context: FeatureContext) -> dict[str, str]:
@@ -52,6 +55,22 @@ async def try_connections(context: FeatureContext) -> dict[str, str]:
     return dict(zip(ways, await map_concurrent(ways.values(), try_way), strict=True))
 
 
+async def fetch_certificate_names(context: FeatureContext) -> list[str] | None:
+    """Returns the names in the certificate that S3 serves, or None if there is none or the handshake fails."""
+    if "https" in context.s3().schemes:
+        listener = Address.parse(await wait_for_s3_address(context))
+        with suppress(OSError):  # `try_connections` reports it
+            async with asyncio.timeout(TRIAL_SECONDS):
+                _, writer = await asyncio.open_connection(listener.host, listener.port, ssl=new_unverified_context())
+            with closing(writer):
+                return list_host_names(_read_certificate(writer))
+    return None
+
+
+def _read_certificate(writer: asyncio.StreamWriter) -> x509.Certificate:
+    return load_certificate(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
+
+
 async def _send_request(address: str, place: ServerAddress, now_unix_ms: int) -> str:
     keys, request = Keys(access_key="trial", secret_key=""), Request(method="HEAD", headers={TRIAL_HEADER: "1"})
     signed = Signer(BUCKET).sign(request, place, keys, unix_seconds=now_unix_ms // 1000)
@@ -62,7 +81,7 @@ async def _send_request(address: str, place: ServerAddress, now_unix_ms: int) ->
     )
     try:
         if tls:
-            certificate = load_certificate(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
+            certificate = _read_certificate(writer)
             if cause := explain_invalid_period(certificate, now_unix_ms):
                 return cause
             if url.netloc != _ANY_HOST and not covers_host(certificate, url.netloc):

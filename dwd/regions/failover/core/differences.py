@@ -14,9 +14,11 @@ from dwd.base.settings.frameworks import parse_framework_key
 from dwd.base.settings.keys import split_key
 from dwd.base.units import join_first_few
 from dwd.regions.accounts.messages import describe_difference
+from dwd.regions.failover.core.client_addresses import compare_certificate_names, compare_ports
 from dwd.regions.failover.core.inventory import (
     ANY_REGION,
     BACKED_UP,
+    CERTIFICATE_NAMES,
     CHANNELS,
     CONNECTIONS,
     DEFAULTS,
@@ -60,12 +62,15 @@ def compare(
     yield from _compare_keys(direction, source, target, is_stale=is_stale)
     yield from _compare_oversized(direction, source, target)
     yield from _compare_second_factors(direction, source, target)
+    yield from compare_ports(direction, source, target)
     for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS, SECOND_FACTORS}):
         wanted, present = source.sections[section], target.sections[section]
         if section == SETTINGS:
             yield from _compare_settings(direction, source, target, is_shared)
         elif section == CONNECTIONS:
             yield from _compare_connections(direction, wanted, present)
+        elif section == CERTIFICATE_NAMES:
+            yield from compare_certificate_names(direction, source, target)
         elif section == NOTIFICATIONS:
             yield from _compare_notifications(direction, wanted, present, is_shared)
         elif section == BACKED_UP:

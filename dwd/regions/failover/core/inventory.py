@@ -20,6 +20,8 @@ SECOND_FACTORS = "second_factors"
 NO_FACTOR, TOTP_FACTOR, PROVIDER_FACTOR = "none", "totp", "provider"
 CONNECTIONS = "connections"
 """The section that maps each way in which clients can connect to WORKS, or to the cause of its failure."""
+CERTIFICATE_NAMES = "certificate_names"
+"""The section whose keys are the names and addresses in the S3 certificate. It is missing without TLS."""
 WORKS, SIGNED_FOR, ANY_REGION = "works", "signed for ", "signed for any region"
 NO_ANSWER = "S3 is too busy to answer, or still being set up"
 SECTIONS_BYTES_MAX = 320 * KIB
@@ -54,6 +56,10 @@ class Inventory:
     weaknesses: tuple[Weakness, ...] = ()
     noticed_settings: tuple[str, ...] = ()
     """The node settings whose differences clients notice."""
+    s3_ports: tuple[int, ...] = ()
+    """The ports on which the nodes serve S3."""
+    public_url: str = ""
+    """The value of `s3.public_url`."""
 
     def digest_section(self, name: str) -> str:
         """Returns a digest of all entries, or an empty string if the region's release lacks the section."""

@@ -96,6 +96,41 @@ def test_target_must_serve_each_way_that_works_in_the_source(way, target, s3_url
     assert findings == ([f"warning us: {command}"] if command else [])
 
 
+@pytest.mark.parametrize(
+    ("wanted", "present", "urls", "expected"),
+    [
+        ("s3.test localhost", "other.test localhost", ("", ""), "warning"),
+        ("s3.test", "", ("", ""), "warning"),
+        ("s3.test localhost 10.0.0.1", "*.test 10.0.1.1", ("", ""), "advice"),
+        ("s3.test localhost", "*.test", ("", ""), ""),
+        ("s3.test n1.test", "s3.test us1.test", ("", ""), "advice"),
+        ("s3.test n1.test", "n1.test", ("https://s3.test", "https://s3.test"), "warning"),
+        ("eu.test", "us.test", ("https://eu.test", "https://us.test"), "advice"),
+        ("10.0.0.1", "10.0.1.1", ("", ""), "advice"),
+    ],
+)
+def test_certificate_of_the_target_needs_the_names_that_clients_keep(wanted, present, urls, expected) -> None:
+    source, target = (build(certificate_names=dict.fromkeys(names.split(), "")) for names in (wanted, present))
+    findings = compare(source, target, Direction(replace(EU, s3_url=urls[0]), replace(US, s3_url=urls[1])))
+    assert findings == ([f"{expected} us: dwctl certificate set CHAIN KEY"] if expected else [])
+
+
+@pytest.mark.parametrize(
+    ("ports", "endpoint", "s3_url", "expected"),
+    [
+        ((7480,), "10.0.1.1:7410", "", ["warning"]),
+        ((7480,), "10.0.0.1:7411", "", []),
+        ((7480,), "10.0.1.1:7410", "https://balancer.test", []),
+        ((7480, 9000), "10.0.1.1:7410", "", []),
+        ((), "10.0.1.1:7410", "", []),
+    ],
+)
+def test_other_port_blocks_unless_one_machine_or_a_url_explains_it(ports, endpoint, s3_url, expected) -> None:
+    direction = Direction(replace(EU, endpoints=("10.0.0.1:7410",)), replace(US, endpoints=(endpoint,), s3_url=s3_url))
+    findings = compare(replace(build(), s3_ports=(9000,)), replace(build(), s3_ports=ports), direction)
+    assert [finding.split()[0] for finding in findings] == expected
+
+
 def test_trial_without_an_answer_does_not_make_a_standby_ready() -> None:
     busy, plain = build(connections={"https://": NO_ANSWER}), build(connections={"http://": "works"})
     assert compare(busy, plain) == ["warning us: dwctl certificate set CHAIN KEY"]
