@@ -19,6 +19,7 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 CONFIG = Path("/var/lib/dwd/.server/dwd.toml")
+CLUSTER_SETTINGS = CONFIG.parent / "identity/cluster-settings.json"
 ALIASES = Path("/var/lib/dwd/.mc")
 COMMANDS = "ready, alias set, mb, ls, stat, version enable, anonymous set and anonymous set-json"
 FLAGS = {"insecure", "quiet", "q", "no-color", "cluster-read", "p", "ignore-existing", "l", "with-lock"}
@@ -104,8 +105,17 @@ def find_url(alias: str) -> str:
         return ""
     if not CONFIG.exists():
         return "http://localhost:9000"
-    config = tomllib.loads(CONFIG.read_text())
-    return f"{'https' if 'tls' in config else 'http'}://{os.environ.get('DWD_LISTEN_S3') or config['listen']['s3']}"
+    is_plain_too = read_setting("tls", "s3_plain_too").lower() in {"true", "t", "yes", "y", "on", "1"}
+    is_secure = read_setting("tls", "s3_certificate") or (read_setting("tls", "s3_certificate_id") and not is_plain_too)
+    return f"{'https' if is_secure else 'http'}://{read_setting('listen', 's3')}"
+
+
+def read_setting(section: str, key: str) -> str:
+    """Reads a setting as the daemon does: the variable first, then the file, then the cluster's value."""
+    cluster = json.loads(CLUSTER_SETTINGS.read_text()) if CLUSTER_SETTINGS.exists() else {}
+    in_file = tomllib.loads(CONFIG.read_text("utf-8-sig")).get(section, {})
+    value = os.environ.get(f"DWD_{section}_{key}".upper()) or in_file.get(key, cluster.get(f"{section}.{key}", ""))
+    return "" if value == "none" else str(value)
 
 
 def open_target(target: str, flags: set[str]) -> tuple[Server, str, str]:

@@ -87,10 +87,11 @@ def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet:
     sys.exit(run_daemon(settings, config=folder / CONFIG, notifier=notifier, set_up=set_up))
 
 
-def _print_welcome(folder: Path, settings: Settings, desired: DesiredState) -> None:
-    from dwd.node.setup.quickstart import ENV, local_console_url, local_s3_url
+def _print_welcome(folder: Path, own: Settings, desired: DesiredState) -> None:
+    from dwd.node.setup.quickstart import ENV, local_console_url, local_s3_url, read_effective_settings
     from dwd.runtime.portable import exists
 
+    settings = read_effective_settings(own)
     paragraphs = [f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}"]
     if settings.console.enabled:
         how = "Sign in with an access key, or run" if settings.console.users else "To sign in, run"

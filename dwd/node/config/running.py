@@ -50,7 +50,7 @@ class RunningSettings:
 
     def __init__(self, own: Settings, paths: Paths) -> None:
         self.own, self._paths = own, paths
-        self._saved = self._texts = _load_cluster_texts(paths)
+        self._saved = self._texts = load_cluster_texts(paths)
         self._values: dict[str, Any] = read_cluster_values(Texts(self._texts))
         self.current = self._wanted = merge_cluster_values(own, self._values)
         self.certificate = StoredCertificate()
@@ -108,7 +108,8 @@ def save_cluster_texts(paths: Paths, texts: dict[str, str]) -> None:
     write_private(paths.cluster_settings, json.dumps(texts, indent=1, sort_keys=True).encode())
 
 
-def _load_cluster_texts(paths: Paths) -> dict[str, str]:
+def load_cluster_texts(paths: Paths) -> dict[str, str]:
+    """Returns the node's copy of the cluster's values. A damaged copy counts as empty."""
     try:
         return TypeAdapter(dict[str, str]).validate_json(read_bytes(paths.cluster_settings))
     except FileNotFoundError:

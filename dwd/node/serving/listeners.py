@@ -43,6 +43,7 @@ from dwd.node.serving.gateway_options import gateway_options
 from dwd.node.serving.rest import make_rest_server
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.node.serving.token_listener import make_token_server
+from dwd.node.setup.quickstart import update_env_scheme
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.key_use import KeyUseRecorder
 from dwd.objects.notifications.live_feed import LiveFeed
@@ -86,6 +87,7 @@ class Listeners:
             options = _build_s3_options(node_context, s3_tls)
             s3 = _make_s3_server(background, context, options)
             node_context.running.watchers.append(lambda: s3.reconfigure(_build_s3_options(node_context, s3_tls)))
+            node_context.running.watchers.append(lambda: update_env_scheme(node_context.running.current))
             s3.is_setting_up = background.is_setting_up
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
             _start_keyring_sync(node_context, metadata, feature_stack)

@@ -23,7 +23,7 @@ from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.identity import Identity
 from dwd.node.setup.initialise import Bootstrap
-from dwd.objects.iam.stand_in import mark_new_store
+from dwd.objects.iam.stand_in import FIRST_SETTINGS, mark_new_store
 from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
@@ -106,6 +106,8 @@ async def propose_cluster(
     if bootstrap.operator_key:
         founder = format_founder_setting(bootstrap.operator_key, bootstrap.operator_expires_unix_ms)
         await _store_first_operator_setting(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
+    for name, value in FIRST_SETTINGS.items() if bootstrap.as_minio else ():  # an added node follows them at once
+        await meta.control(SetSetting(name=name, value=value), deadline=deadline)
     await meta.control(
         AddNode(
             node=identity.node_id,

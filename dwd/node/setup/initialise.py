@@ -30,9 +30,11 @@ from dwd.net.pki.authority import create_authority, encrypt_authority_key
 from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.pki.identity import Identity
 from dwd.net.pki.peers import parse_identity
+from dwd.node.config.running import save_cluster_texts
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import paths_of
 from dwd.node.metadata_copy.search import require_nothing_to_restore
+from dwd.objects.iam.stand_in import FIRST_SETTINGS
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -170,6 +172,8 @@ def _require_new_node(settings: Settings, paths: Paths) -> None:
 
 def _write_bootstrap_files(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:
     write_private(paths.bootstrap, encrypt_for(public, _encode(bootstrap), context=BOOTSTRAP_CONTEXT))
+    if bootstrap.as_minio:
+        save_cluster_texts(paths, FIRST_SETTINGS)
     if restore:
         write_private(paths.restore_order, encrypt_for(public, restore, context=RESTORE_CONTEXT))
     else:  # an interrupted init may have left one

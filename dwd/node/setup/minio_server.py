@@ -16,10 +16,12 @@ from dwd.net.http.reserved_port import list_reserved_ports
 from dwd.node.config.check import check_listeners
 from dwd.node.config.drafts import list_joining_values, load_draft
 from dwd.node.config.faults import build_config_error
+from dwd.node.config.running import load_cluster_texts
 from dwd.node.config.settings_text import list_commented_keys, list_toml_values, set_toml_values
 from dwd.node.metadata_copy.restore import read_copied_files
 from dwd.node.setup.minio_volumes import DEVICE, are_on_one_file_system, list_names, prepare_volume
 from dwd.node.setup.quickstart import AS_MINIO_MARK, CONFIG, CONFIG_HEAD, list_first_values
+from dwd.objects.iam.stand_in import FIRST_SETTINGS
 from dwd.runtime import portable
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import Node
@@ -29,6 +31,7 @@ from dwd.runtime.private_files import write_private
 
 _AUTHORITIES = "authorities.pem"
 _FROM_OPTIONS = "every start of `dwd server` sets this from its options"
+_FROM_1_5 = "as in release 1.5; a start removes this once the cluster has a value"
 _FIRST_VALUES = {
     "listen.s3": ":9000",
     "s3.start_wait_seconds": "25",  # most clients give up their retries sooner than a busy machine starts
@@ -80,8 +83,7 @@ def write_server_config(
     `peer` is a node of the cluster that this one is about to join. Returns the names of the file's own values that an
     option has replaced. Raises InvalidArgument, or SafetyRefused if the store had more directories.
     """
-    config, is_first = folder / CONFIG, peer is None  # a node that joins gets the cluster's values instead
-    first = list_first_values(folder, as_minio=is_first) | _FIRST_VALUES | {"s3.any_region": "true" if is_first else ""}
+    config, first = folder / CONFIG, list_first_values(folder) | _FIRST_VALUES
     former_text = read_text(config) if portable.exists(config) else ""
     count = len(_list_own_devices(former_text))
     if count > len(volumes):
@@ -89,7 +91,9 @@ def write_server_config(
         raise SafetyRefused("server.fewer_directories", f"the store has {count} directories", hint=hint)
     text = former_text or _read_copied_config(folder, volumes)
     if not text or "\nnode.data_dir = " in text:  # release 1.5 writes the whole file at every start, in that form
-        text = set_toml_values(CONFIG_HEAD, first)
+        is_new = not text and not any(list_names(volume / DEVICE) for volume in volumes)
+        text = set_toml_values(set_toml_values(CONFIG_HEAD, first), {} if is_new else FIRST_SETTINGS, comment=_FROM_1_5)
+    text = _yield_to_cluster(text, folder)
     own, commented = list_toml_values(text), list_commented_keys(text, _FROM_OPTIONS)
     given = _complete_options(folder, volumes, options, has_authorities=bool(authorities))
     text = set_toml_values(text, {name: first.get(name, "") for name in commented if name not in given})
@@ -114,6 +118,16 @@ def write_server_config(
     if authorities:
         write_private(folder / _AUTHORITIES, authorities)
     return [name for name in edited if name in given]
+
+
+def _yield_to_cluster(text: str, folder: Path) -> str:
+    """Removes the unedited values of release 1.5 that the cluster has replaced.
+
+    They never move to the cluster, where they would open the other nodes too.
+    """
+    own, stored = list_toml_values(text), load_cluster_texts(Paths(identity=folder / "identity", data=folder / "data"))
+    kept = (name for name in list_commented_keys(text, _FROM_1_5) if own[name] == FIRST_SETTINGS.get(name))
+    return set_toml_values(text, {name: "" for name in kept if name in stored})
 
 
 def _complete_options(

@@ -7,6 +7,7 @@
     .as-minio    present if the store was created to stand in for MinIO
     .key-id      the ID of the access key last specified in the environment
     .key-digest  a digest of that key, which shows whether the environment has changed
+    .buckets/    the names of the folders that have made a bucket, and cannot hold a mark themselves
     identity/ data/
 
 Every step is idempotent, so an interrupted first start can be run again.
@@ -21,7 +22,7 @@ from pathlib import Path
 
 from dwd.base.client_variables import CONTEXT_VARIABLE, format_shell_exports, s3_variables
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.user_files import read_text
 from dwd.net.keys.access_keys import AccessKey
@@ -30,8 +31,10 @@ from dwd.node.config.check import check
 from dwd.node.config.drafts import change_config, load_draft
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.load import load
+from dwd.node.config.running import RunningSettings
 from dwd.node.config.settings import Settings
 from dwd.node.config.settings_text import set_toml_values
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.metadata_copy.automatic_restore import restore_if_lost
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
@@ -44,6 +47,7 @@ CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
 AS_MINIO_MARK = ".as-minio"
 GIVEN_KEY_ID, GIVEN_KEY_DIGEST = ".key-id", ".key-digest"
+BUCKET_MARKS = ".buckets"
 CONFIG_HEAD = "# The settings of this store. You may edit them. `dwd config` explains every key.\n"
 
 
@@ -70,7 +74,7 @@ def prepare_store(
     config = folder / CONFIG
     try:
         if not portable.exists(config):
-            _write_config(folder, _render_config(folder, listen, as_minio=as_minio), environment, clock)
+            _write_config(folder, _render_config(folder, listen), environment, clock)
     except OSError as error:
         raise translate_os_error(error, f"creating a store in {folder}") from error
     settings = _apply_addresses(config, listen, environment)
@@ -159,24 +163,23 @@ def _parse_address(text: str) -> Address | None:
     return None
 
 
-def list_first_values(folder: Path, *, as_minio: bool) -> dict[str, str]:
-    """Returns the settings with which a store in this folder begins."""
+def list_first_values(folder: Path) -> dict[str, str]:
+    """Returns the settings with which the node in this folder begins."""
     return {
         "node.name": "n1",
         "node.data_dir": str(folder / "data"),
         "node.identity_dir": str(folder / "identity"),
         "telemetry.log_level": "warning",
-        "console.users": "true" if as_minio else "",
     }
 
 
-def _render_config(folder: Path, listen: Mapping[str, str], *, as_minio: bool) -> str:
+def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
     defaults = Settings().listen
     values = {f"listen.{key}": listen.get(key) or str(getattr(defaults, key)) for key in ("grpc", "s3", "admin")}
     grpc = _parse_address(listen.get("grpc", ""))
     if grpc is not None and grpc.is_wildcard:
         values["listen.advertise"] = f"127.0.0.1:{grpc.port}"
-    return set_toml_values(CONFIG_HEAD, list_first_values(folder, as_minio=as_minio) | values)
+    return set_toml_values(CONFIG_HEAD, list_first_values(folder) | values)
 
 
 def _write_env(folder: Path, settings: Settings) -> None:
@@ -185,13 +188,30 @@ def _write_env(folder: Path, settings: Settings) -> None:
         key = json.loads((folder / OPERATOR / "s3.json").read_text())
     except OSError, ValueError:
         return
-    variables = s3_variables({**key, "endpoint": local_s3_url(settings)}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
+    endpoint = local_s3_url(read_effective_settings(settings))
+    variables = s3_variables({**key, "endpoint": endpoint}) | {CONTEXT_VARIABLE: str(folder / OPERATOR)}
     write_private(folder / ENV, "".join(f"{line}\n" for line in format_shell_exports(variables)).encode())
 
 
+def update_env_scheme(settings: Settings) -> None:
+    """Corrects the scheme in the env file of a running store. Any other file of that name stays as it is."""
+    path, url = settings.node.identity_dir.parent / ENV, local_s3_url(settings)
+    other = _format_local_url(settings.listen.s3, is_secure=url.startswith("http:"))
+    outdated, current = (format_shell_exports({"AWS_ENDPOINT_URL": each})[-1] + "\n" for each in (other, url))
+    with suppress(OSError, DwError):  # the next start writes the file again
+        if outdated in (text := read_text(path)):
+            write_private(path, text.replace(outdated, current).encode())
+
+
+def read_effective_settings(own: Settings) -> Settings:
+    """Adds the cluster's values, from the node's copy of them."""
+    return RunningSettings(own, paths_of(own)).current
+
+
 def local_s3_url(settings: Settings) -> str:
-    """Returns the URL of S3 for clients on this machine."""
-    return _format_local_url(settings.listen.s3, is_secure=bool(settings.tls.s3_certificate))
+    """Returns the URL of S3 for clients on this machine. The cluster's certificate seldom names it, so HTTP wins."""
+    is_secure = bool(settings.tls.s3_certificate) or "http" not in settings.tls.s3_schemes
+    return _format_local_url(settings.listen.s3, is_secure=is_secure)
 
 
 def local_console_url(settings: Settings) -> str:

@@ -31,6 +31,8 @@ STAND_IN = RecordKind(name="minio.stand-in", shape=StandIn)
 MARKER_PATH = STAND_IN.build_path(DEFAULT)
 SET_MARKER = SetRecord(path=MARKER_PATH, body=to_json(StandIn()) + b"\n")
 """The command with which a restore or a join marks an empty cluster, before it adds any policy."""
+FIRST_SETTINGS = {"console.users": "true", "s3.any_region": "true"}
+"""The values of node settings with which such a cluster begins."""
 CONSOLE_ADMIN = "consoleAdmin"
 _EVERYWHERE = {"Resource": ["arn:aws:s3:::*"]}
 _DIAGNOSTICS = "BandwidthMonitor ConsoleLog OBDInfo Profiling Prometheus ServerInfo ServerTrace TopLocksInfo"
