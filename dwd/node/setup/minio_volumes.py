@@ -4,7 +4,7 @@ DIR/_dwd/store/       a quickstart store; only in the directory that came first 
 DIR/_dwd/device/      a device
 DIR/.dwd              a link to _dwd, through which every release opens both; `cp DIR/*` would skip a hidden directory
 DIR/NAME/             asks for a bucket, since scripts for MinIO create buckets with mkdir
-DIR/NAME/.dwd-bucket  says that a store has that bucket
+DIR/NAME/.dwd-bucket  says that a store has created that bucket
 """
 
 from __future__ import annotations

@@ -28,6 +28,7 @@ from dwd.node.setup.given_key import set_given_key
 from dwd.node.setup.initialise import FIRST_USER
 from dwd.node.setup.minio_volumes import BUCKET_MARK, find_bucket_directories, list_names
 from dwd.node.setup.owner_certificate import renew_owner_certificate
+from dwd.node.setup.quickstart import BUCKET_MARKS
 from dwd.objects.values import Caller
 from dwd.regions.approval_delay import read_delay_seconds
 from dwd.runtime.worker import Progress
@@ -49,7 +50,7 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
     are raised.
     """
     await renew_owner_certificate(folder, settings, context)
-    retry_seconds, folders = 1, _BucketFolders(context, desired.volumes)
+    retry_seconds, folders = 1, _BucketFolders(context, desired.volumes, folder)
     while True:
         try:
             if desired.file is not None:
@@ -79,31 +80,40 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
 
 
 class _BucketFolders:
-    """A worker that creates a bucket for each directory that appears in the volumes of `dwd server`."""
+    """A worker that creates a bucket for each directory that appears in the volumes of `dwd server`.
+
+    It marks the directory, so that a bucket that is deleted later stays deleted.
+    """
 
     name = "server.bucket_folders"
     idle_seconds = 1.0
 
-    def __init__(self, context: AdminContext, volumes: Sequence[Path]) -> None:
-        self._context, self._volumes = context, volumes
+    def __init__(self, context: AdminContext, volumes: Sequence[Path], store: Path) -> None:
+        self._context, self._volumes, self._spare_marks = context, volumes, store / BUCKET_MARKS
         self._seen: set[Path] = set()
 
     async def work(self) -> Progress:
         present = set(await asyncio.to_thread(find_bucket_directories, self._volumes))
         if new := sorted(present - self._seen):
-            await _create_buckets(self._context, [path.name for path in new], {})
-            await asyncio.to_thread(_mark_folders, new)
+            await _create_buckets(self._context, await asyncio.to_thread(self._list_unmarked, new), {})
+            await asyncio.to_thread(self._mark, new)
         self._seen = present
         return Progress.IDLE
 
+    def _list_unmarked(self, folders: Sequence[Path]) -> list[str]:
+        marked = list_names(self._spare_marks)
+        return [path.name for path in folders if path.name not in marked and BUCKET_MARK not in list_names(path)]
 
-def _mark_folders(folders: Sequence[Path]) -> None:
-    for folder in folders:
-        if set(list_names(folder)) - {BUCKET_MARK}:
-            _log.warning("the files in a bucket's folder are not served", folder=str(folder), hint="upload them")
-        with suppress(OSError):
-            if not folder.is_mount():  # it may outlive the store's volume on purpose
-                (folder / BUCKET_MARK).touch()
+    def _mark(self, folders: Sequence[Path]) -> None:
+        for folder in folders:
+            if set(list_names(folder)) - {BUCKET_MARK}:
+                _log.warning("the files in a bucket's folder are not served", folder=str(folder), hint="upload them")
+            with suppress(OSError):
+                if not folder.is_mount():  # it may outlive the store's volume on purpose
+                    (folder / BUCKET_MARK).touch()
+            if BUCKET_MARK not in list_names(folder):
+                with suppress(OSError):
+                    (self._spare_marks / folder.name).mkdir(parents=True, exist_ok=True)
 
 
 async def _apply_file(context: AdminContext, settings: Settings, file: Path, operator_dir: Path) -> None:
