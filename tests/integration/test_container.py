@@ -141,6 +141,18 @@ def test_other_users_cannot_read_data_or_tokens_when_the_volumes_are_open_to_all
         assert not (tmp_path / created).stat().st_mode & 0o007
 
 
+def test_default_command_with_minios_password_runs_a_server_as_bitnamis_image_does(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    (tmp_path / "dwd").symlink_to("/bin/echo")
+    container.environment["PATH"] = f"{tmp_path}:{os.defpath}"
+    command = ("sh", "node.sh", "dwd", "run", "--config", f"{container.store}/dwd.toml")
+    assert container.execute(*command).stdout.startswith("run ")
+    container.environment |= {"MINIO_ROOT_PASSWORD": "sesame", "MINIO_DATA_DIR": "d", "MINIO_API_PORT_NUMBER": "9100"}
+    words = container.execute(*command).stdout
+    assert words.startswith("server ")
+    assert words.endswith("--bitnami d --address :9100 --console-address :9001\n")
+
+
 def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:
     container = Container(tmp_path)
     with container.serve():

@@ -15,12 +15,23 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
+from perf.peers.minio import write_certificates
 from tests.console.visitor import Visitor
-from tests.support.daemons.harness import run, until
+from tests.support.daemons.harness import Ran, run, until
 from tests.support.daemons.stand_in import serve
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PHOTO, SECRET = os.urandom(2_000_000), "long-secret" * 6
+
+
+def run_dwctl(root: Path, *words: str, stdin: str = "") -> Ran:
+    context = {"DWCTL_CLUSTER": str(root / "d1/.dwd/store/operator")}
+    return run("dwctl.main", *words, "--json", env=context, stdin=stdin).good()
+
+
+def read_node_setting(root: Path, name: str) -> str:
+    rows = run_dwctl(root, "config", "show").json["settings"]
+    return next(row["value"] for row in rows if f"{row['section']}.{row['key']}" == name)
 
 
 def test_first_object_survives_a_lost_disk_and_changed_variables_take_effect(tmp_path: Path) -> None:
@@ -87,3 +98,46 @@ def test_set_up_steps_and_scrapes_of_minio_work(tmp_path: Path) -> None:
             assert re.search(line, get(f"/minio/{path}", SECRET)[1])
     with serve(tmp_path, ports, SECRET, MINIO_PROMETHEUS_AUTH_TYPE="public"):
         assert "minio_cluster_health_status" in get("/minio/v2/metrics/cluster")[1]
+
+
+def test_standby_with_another_root_password_takes_the_key_and_first_values_of_its_source(tmp_path: Path) -> None:
+    eu, us, ports = tmp_path / "eu", tmp_path / "us", list(free_ports(8))
+    links = [f"127.0.0.1:{port}" for port in ports[6:]]
+    for root in (eu, us):
+        (root / "d1/app").mkdir(parents=True)
+    with (
+        serve(eu, ports[:3], "production-secret", DWD_LISTEN_REGIONS=links[0]) as production,
+        serve(us, ports[3:6], "standby-secret", DWD_LISTEN_REGIONS=links[1]) as standby,
+    ):
+        standby.delete_bucket(Bucket="app")
+        until("the standby is empty", lambda: not run_dwctl(us, "bucket", "list").json.get("buckets"))
+        run_dwctl(eu, "settings", "unset", "console.users")
+        run_dwctl(eu, "settings", "set", "s3.any_region", "false", "--yes")
+        run_dwctl(eu, "region", "init", "eu", "--endpoint", links[0], "--yes")
+        token = run_dwctl(eu, "region", "invite", "us").json["token"]
+        run_dwctl(us, "region", "join", "--token-file", "-", "--endpoint", links[1], "--yes", stdin=token)
+        with pytest.raises(ClientError, match="SignatureDoesNotMatch"):
+            standby.list_buckets()
+        production.list_objects_v2(Bucket="app")
+        assert read_node_setting(us, "s3.any_region") == "false"
+        assert run_dwctl(us, "settings", "get", "console.users").json["value"] == "false"
+
+
+def test_changed_settings_and_a_deleted_bucket_outlast_a_restart(tmp_path: Path, capfd) -> None:
+    ports, env_file = list(free_ports(3)), tmp_path / "d1/.dwd/store/env"
+    for name in ("app", "gone"):
+        (tmp_path / "d1" / name).mkdir(parents=True)
+    certificate = write_certificates(tmp_path / "certs", "127.0.0.1")
+    with serve(tmp_path, ports, SECRET, MINIO_REGION="eu-1") as client:
+        assert read_node_setting(tmp_path, "console.users") == read_node_setting(tmp_path, "s3.any_region") == "true"
+        run_dwctl(tmp_path, "settings", "set", "console.users", "false")
+        client.delete_bucket(Bucket="gone")
+        until("it is gone", lambda: "gone" not in run_dwctl(tmp_path, "bucket", "list").out)
+    assert f"\nAPI: http://127.0.0.1:{ports[0]}\n" in capfd.readouterr().out
+    with serve(tmp_path, ports, SECRET) as client:
+        assert [bucket["Name"] for bucket in client.list_buckets()["Buckets"]] == ["app"]
+        assert read_node_setting(tmp_path, "console.users") == "false"
+        run_dwctl(tmp_path, "certificate", "set", str(certificate), str(certificate.with_name("private.key")), "--yes")
+        assert "=http://" in env_file.read_text()
+        run_dwctl(tmp_path, "settings", "set", "tls.s3_plain_too", "false", "--yes")
+        until("the env file follows", lambda: f"=https://127.0.0.1:{ports[0]}" in env_file.read_text())

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import runpy
 import shutil
 import socket
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from typer.testing import CliRunner
@@ -18,6 +20,8 @@ from dwd.node.cli import app
 from dwd.node.commands import server
 from dwd.node.config.added_devices import encode_added_devices
 from dwd.node.config.load import load
+from dwd.node.config.running import save_cluster_texts
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.serving.gateway_options import gateway_options
 from dwd.node.setup import given_key, minio_variables, minio_volumes, provisioning
 from dwd.node.setup.quickstart import GIVEN_KEY_DIGEST, OPERATOR, prepare_store
@@ -103,7 +107,7 @@ def test_bad_input_is_refused_and_creates_nothing(start, tmp_path, words, variab
 def test_edits_of_the_file_stay_unless_an_option_sets_the_key(start):
     config = start("data", DOMAIN="minio").folder / "dwd.toml"
     text = config.read_text().replace("[listen]", '[listen]\nadvertise = "localhost:7400"  # mine')
-    text = text.replace("[console]", "[console]\nenabled = false")
+    text += "\n[console]\nenabled = false\n"
     config.write_text(f'{text}\n[[device]]\npath = "{Path.cwd()}/extra"\nweight = 2\n')
     settings = start("data more").settings
     assert (str(settings.advertise), settings.console.enabled, settings.s3.domain) == ("localhost:7400", False, "")
@@ -150,6 +154,18 @@ def test_file_of_release_1_5_gets_sections(start):
     settings = start("data").settings
     assert (settings.s3.domain, len(settings.devices), settings.node.name) == ("", 1, "n1")
     assert "[listen]" in config.read_text()
+
+
+def test_port_opens_before_the_store_is_prepared(start, monkeypatch):
+    (port,) = free_ports(1)
+
+    def connect(*_):
+        socket.create_connection(("127.0.0.1", port)).close()
+        raise Conflict("test.connected", "the port is open")
+
+    monkeypatch.setattr(server, "_choose_volumes", connect)
+    with pytest.raises(Conflict, match="the port is open"):
+        start(f"data --address 127.0.0.1:{port}")
 
 
 def test_only_a_new_store_needs_the_root_key(start):
@@ -261,13 +277,45 @@ def test_relative_directory_finds_the_store_in_the_former_working_directory(star
     assert start(f"data --link {tmp_path}/lib/.server").folder == folder
 
 
-def test_folder_that_is_a_mount_of_its_own_is_not_marked(tmp_path, monkeypatch):
-    folders = [tmp_path / "mounted", tmp_path / "plain"]
-    for folder in folders:
-        folder.mkdir()
+async def test_each_folder_makes_its_bucket_once_and_a_mount_is_not_marked(tmp_path, monkeypatch):
+    for name in ("mounted", "plain"):
+        (tmp_path / name).mkdir()
     monkeypatch.setattr(Path, "is_mount", lambda path: path.name == "mounted")
-    provisioning._mark_folders(folders)
+    monkeypatch.setattr(provisioning, "_create_buckets", create := AsyncMock())
+    for _start in range(2):
+        await provisioning._BucketFolders(Mock(), [tmp_path], tmp_path / "_dwd").work()
+    assert [name for call in create.await_args_list for name in call.args[1]] == ["mounted", "plain"]
     assert [path.parent.name for path in tmp_path.glob("*/.dwd-bucket")] == ["plain"]
+
+
+def test_first_values_of_release_1_5_hold_on_this_node_until_the_cluster_has_its_own(start):
+    config = start("data").folder / "dwd.toml"
+    assert "users" not in config.read_text()
+    (config.parent / "identity/cluster-settings.json").unlink()
+    config.write_text('# Every start\nconsole.users = "true"\nnode.data_dir = "/old"\ns3.any_region = "true"\n')
+    for _ in range(2):
+        settings = start("data", REGION="eu-1").settings
+        assert (settings.console.users, settings.s3.any_region) == (True, True)
+    save_cluster_texts(paths_of(settings), {"console.users": "false"})
+    settings = start("data", REGION="eu-1").settings
+    assert (settings.console.users, settings.s3.any_region) == (False, True)
+
+
+def test_local_alias_and_env_file_use_a_scheme_that_the_server_serves(start, tmp_path):
+    script = tmp_path / "mc.py"
+    script.write_text((Path(__file__).parents[3] / "deploy/docker/mc.py").read_text().replace("/var/lib/dwd", "."))
+    find_url = runpy.run_path(str(script))["find_url"]
+
+    def find_schemes(options: str = "") -> set[str]:
+        env = (start(f"data --link .server {options}").folder / "env").read_text()
+        return {url.partition(":")[0] for url in (find_url("local"), env.partition("AWS_ENDPOINT_URL=")[2])}
+
+    write_certificates(tmp_path / "certs", "127.0.0.1")
+    assert (find_schemes("-S certs"), find_schemes()) == ({"https"}, {"http"})
+    paths = paths_of(start("data").settings)
+    for plain_too, scheme in (("true", "http"), ("false", "https")):
+        save_cluster_texts(paths, {"tls.s3_certificate_id": "0" * 16, "tls.s3_plain_too": plain_too})
+        assert find_schemes() == {scheme}
 
 
 def test_root_key_that_release_1_5_set_during_a_rollback_counts_as_the_last(tmp_path):

@@ -104,6 +104,41 @@ async def test_repeat_succeeds_but_revives_no_secret(world: World, add: str, fie
     assert SECRET not in audited
 
 
+async def test_fields_that_minio_ignores_are_accepted_and_give_no_rights(world: World) -> None:
+    ignored = {"policy": "readwrite", "policyName": "readwrite", "memberOf": []}
+    assert await call(world, "PUT add-user?accessKey=java", secretKey=SECRET, **ignored) == 200
+    assert not (await read(world, "user-info?accessKey=java")).get("policyName")
+    membership = json.dumps({"group": "staff", "members": ["java"], "groupStatus": "disabled"})
+    assert await call(world, "PUT update-group-members", membership) == 200
+    assert (await read(world, "group?group=staff"))["status"] == "enabled"
+
+
+@pytest.mark.parametrize(
+    ("path", "status", "message"),
+    [
+        (
+            "info-service-account?accessKey=gone",
+            404,
+            "The specified service account is not found (Specified service account does not exist)",
+        ),
+        ("top/locks", 501, None),
+    ],
+)
+async def test_missing_key_and_unsupported_call_are_answered_in_json(
+    world: World, path: str, status: int, message: str | None
+) -> None:
+    async with send(world, "GET", f"/minio/admin/v3/{path}", "root") as reply:
+        error = await reply.json()
+        assert (reply.status, bool(error["Code"])) == (status, True)
+        assert message in {None, error["Message"]}
+
+
+async def test_key_with_a_slash_in_its_id_signs_requests(world: World) -> None:
+    key = await world.key("chief", id="a/b+c", secret=SECRET)
+    assert "Buckets" in await key.call("list_buckets")
+    assert await call(world, "GET list-users", key="a/b+c") == 200
+
+
 async def test_no_call_leads_to_the_grant(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     assert await call(world, "PUT add-service-account", accessKey="child", secretKey=SECRET) == 200
     assert await call(world, "POST idp/builtin/policy/attach", user="shop", policies=["consoleAdmin"]) == 200
