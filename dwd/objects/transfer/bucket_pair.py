@@ -5,6 +5,7 @@ One bucket is in this cluster. The other is on a remote, which is a registered S
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
@@ -12,15 +13,17 @@ from dataclasses import replace
 from dwd.base.clock import Clock
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
+from dwd.base.ids import JobId, stamp_ms
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB
+from dwd.meta.jobs.kinds import JobPlan
 from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.change_feed import ChangeFeed, ShardFeeds
-from dwd.objects.transfer.own_bucket import TRANSFER, OwnBucket
+from dwd.objects.transfer.own_bucket import ANY_BUCKET, TRANSFER, BucketIdentity, OwnBucket
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.remotes import Remotes
 from dwd.objects.upload_port import Body
@@ -43,6 +46,8 @@ class BucketPair:
     prefix: str
     here: str
     rate: int = 0
+    identity: BucketIdentity = ANY_BUCKET
+    """Which bucket of the name `here` is meant. `BucketOpener.bind` sets it."""
 
     @property
     def url(self) -> str:
@@ -89,21 +94,40 @@ class BucketOpener:
 
     async def here(self, between: BucketPair) -> RemoteBucket:
         """Opens the local bucket. Raises NotFound if it does not exist."""
-        return await self.own(between.here)
+        return await self.own(between.here, identity=between.identity)
 
-    async def own(self, bucket: str, root: str = "") -> RemoteBucket:
+    async def own(self, bucket: str, root: str = "", identity: BucketIdentity = ANY_BUCKET) -> RemoteBucket:
         """Opens a local bucket, restricted to the prefix `root`. Raises NotFound."""
         deadline = self.clock.monotonic() + CALL_SECONDS
         _ = await self._objects.bucket(TRANSFER, bucket, deadline=deadline)
-        whole = OwnBucket(self._objects, self.clock, bucket)
+        whole = OwnBucket(self._objects, self.clock, bucket, identity)
+        await whole.require_same()
         return PrefixView(whole, root) if root else whole
+
+    async def encode_identities(self, *buckets: str) -> bytes:
+        """Returns the `details` of a plan, which tie the job to these local buckets. Raises NotFound."""
+        deadline = self.clock.monotonic() + CALL_SECONDS
+        found = [await self._objects.bucket(TRANSFER, name, deadline=deadline) for name in sorted(buckets)]
+        return json.dumps({bucket.name: bucket.created_unix_ms for bucket in found}).encode()
+
+    def identify(self, bucket: str, job: JobId, plan: JobPlan) -> BucketIdentity:
+        """Returns the identity of a job's local bucket. Of a job of release 1.5, only its own age is known."""
+        if plan.details:
+            created_ms = json.loads(plan.details)[bucket]
+            return BucketIdentity(created_from_ms=created_ms, created_until_ms=created_ms)
+        rows = self._context.meta.view.live_jobs() if self._context else ()
+        return next((BucketIdentity(created_until_ms=stamp_ms(r.created)) for r in rows if r.job == job), ANY_BUCKET)
+
+    def bind(self, between: BucketPair, job: JobId, plan: JobPlan) -> BucketPair:
+        """Returns the pair with the identity of the job's local bucket."""
+        return replace(between, identity=self.identify(between.here, job, plan))
 
     async def open_versions(self, between: BucketPair) -> tuple[HttpVersions, OwnVersions]:
         """Opens the remote source and the local target of an import that copies all object versions."""
         if self._context is None:
             raise InvariantViolation("versions cannot be imported without the context of objects")
         remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))
-        return remote, OwnVersions(self._context, self._objects, between.here)
+        return remote, OwnVersions(self._context, self._objects, between.here, between.identity)
 
     async def require_lasting_keys(self, between: BucketPair) -> None:
         await self._remotes.require_lasting_keys(between.remote)

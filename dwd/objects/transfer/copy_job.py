@@ -20,6 +20,7 @@ from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixVie
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
 from dwd.objects.transfer.import_job import COPY, COUNT, ImportGuard, sweep_until_equal
+from dwd.objects.transfer.own_bucket import ANY_BUCKET, BucketIdentity
 from dwd.objects.transfer.size_estimate import count_all, count_first_pages
 from dwd.objects.transfer.sweep import Sweep
 
@@ -71,6 +72,7 @@ class CopyKind:
             estimates=(str(count),),
             total=count.bytes if count.whole else 0,
             unit="bytes",
+            details=await self._places.encode_identities(spec.source.bucket, spec.target.bucket),
         )
 
     async def run(self, job: RunningJob) -> None:
@@ -101,19 +103,20 @@ class CopyKind:
         source = await self._places.own(spec.source.bucket, spec.source.prefix)
         return ObjectComparison(source, await self._open_target(spec.target), prefix="", replaces_newer=True)
 
-    async def _open_target(self, location: Location) -> RemoteBucket:
+    async def _open_target(self, location: Location, identity: BucketIdentity = ANY_BUCKET) -> RemoteBucket:
         """Opens the target without the keys that belong to other jobs."""
-        whole = await self._places.own(location.bucket)
+        whole = await self._places.own(location.bucket, identity=identity)
         if self._guard:
             pair = BucketPair(remote="", there="", prefix=location.prefix, here=location.bucket)
             whole = await self._guard.protect_import(pair, whole)
         return PrefixView(whole, location.prefix) if location.prefix else whole
 
     async def _create_sweep(self, job: RunningJob, spec: CopySpec, *, verifies: bool = False) -> Sweep:
+        source, target = (self._places.identify(side.bucket, job.id, job.plan) for side in (spec.source, spec.target))
         return Sweep(
             job,
-            await self._places.own(spec.source.bucket, spec.source.prefix),
-            await self._open_target(spec.target),
+            await self._places.own(spec.source.bucket, spec.source.prefix, source),
+            await self._open_target(spec.target, target),
             decode(job.cursor),
             replaces_newer=True,
             rate=self._places.rate(spec.rate),

@@ -110,12 +110,15 @@ class ImportKind:
             estimates=(str(count), describe_import_bill(pair, count)),
             total=count.bytes if count.whole else 0,
             unit="bytes",
+            details=await self._places.encode_identities(pair.here),
         )
 
     async def _plan_foreign_writes(self, pair: BucketPair, *, versions: bool, replaces_newer: bool) -> JobPlan:
         if versions:
             raise InvalidArgument("transfer.arguments", "`--foreign-writes` excludes `--versions`")
-        _ = await require_history(self._mirrors, pair)
+        history = await require_history(self._mirrors, pair)
+        if self._mirrors and (mirror := self._mirrors.find_live_job(history.job)):
+            _ = await self._places.here(self._places.bind(pair, mirror.job, mirror.plan))
         return JobPlan(
             steps=(COPY,),
             lines=(
@@ -125,6 +128,7 @@ class ImportKind:
                 *((f"at most {format_bytes(pair.rate)} per second",) if pair.rate else ()),
             ),
             unit="bytes",
+            details=await self._places.encode_identities(pair.here),
         )
 
     async def run(self, job: RunningJob) -> None:
@@ -202,7 +206,7 @@ class ImportKind:
         self, job: RunningJob, between: BucketPair, *, verifies: bool = False, only_aborts: bool = False
     ) -> Sweep:
         _, replaces_newer = self._parse_arguments(job.arguments)
-        versions = read_flag(job.arguments, VERSIONS)
+        versions, between = read_flag(job.arguments, VERSIONS), self._places.bind(between, job.id, job.plan)
         target = await (self._places.here(between) if only_aborts else self._open_target(between, versions=versions))
         if versions:
             options = self._build_version_options(job.arguments, verifies=verifies)

@@ -95,6 +95,7 @@ class MirrorKind:
             warnings=tuple(warnings),
             estimates=(f"{count} now", *describe_mirror_bill(spec, count)),
             unit="bytes",
+            details=await self._places.encode_identities(spec.between.here),
         )
 
     async def queued(self, job: JobId, arguments: Mapping[str, str]) -> None:
@@ -104,7 +105,7 @@ class MirrorKind:
 
     async def run(self, job: RunningJob) -> None:
         """Runs the mirror until the job is canceled. Makes every error except LeaseLost retryable."""
-        spec = read_spec(job.arguments)
+        spec = self._bind(read_spec(job.arguments), job.id, job.plan)
         open_sides = partial(self._open_for_pass, spec, job.id)
         try:
             if (is_new_lease := job not in self._taken_up) and not spec.versions:
@@ -134,10 +135,11 @@ class MirrorKind:
     async def compare(self, arguments: Mapping[str, str], job: JobId) -> Comparison:
         """Opens a comparison of the mirror's source and target as they are now."""
         spec = read_spec(arguments)
+        if row := self._records.find_live_job(job):
+            spec = self._bind(spec, job, row.plan)
         if spec.versions:
             options = VersionOptions(prefix=spec.between.prefix, replaces_newer=True, deletes=spec.deletes)
             return VersionComparison(await self._places.open_versions(spec.between), options)
-        row = self._records.find_live_job(job)
         comparison = ObjectComparison(
             *await self._open_for_pass(spec, job),
             prefix=spec.between.prefix,
@@ -172,6 +174,9 @@ class MirrorKind:
                     error=error.message,
                     hint="abort that upload in the target",
                 )
+
+    def _bind(self, spec: MirrorSpec, job: JobId, plan: JobPlan) -> MirrorSpec:
+        return replace(spec, between=self._places.bind(spec.between, job, plan))
 
     async def _check_tags(self, spec: MirrorSpec, source: RemoteBucket, target: RemoteBucket) -> None:
         """Raises InvalidArgument if the target is known to have no tags, and one of the first objects has some."""

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -32,6 +33,17 @@ _CODES = {
     "objects.precondition_failed": "remote.changed",
     "objects.range_not_satisfiable": "remote.no_such_range",
 }
+
+
+@frozen
+class BucketIdentity:
+    """Tells a job's bucket from others of its name by the time of its creation, which the trash preserves."""
+
+    created_from_ms: int = 0
+    created_until_ms: int = 2**63
+
+
+ANY_BUCKET = BucketIdentity()
 
 
 class OwnReader:
@@ -58,12 +70,24 @@ class OwnReader:
 
 
 class OwnBucket:
-    """Presents a bucket of this cluster as a `dwd.objects.s3client.ports.RemoteBucket`."""
+    """Presents a bucket of this cluster as a `dwd.objects.s3client.ports.RemoteBucket`.
 
-    def __init__(self, objects: Objects, clock: Clock, name: str) -> None:
-        self.name = name
+    It checks the bucket's `identity` before each write and after each read.
+    """
+
+    def __init__(self, objects: Objects, clock: Clock, name: str, identity: BucketIdentity = ANY_BUCKET) -> None:
+        self.name, self.identity = name, identity
         self._objects = objects
         self._clock = clock
+
+    async def require_same(self) -> None:
+        """Raises NotFound if the bucket was deleted, even if another one has its name now."""
+        if self.identity == ANY_BUCKET:
+            return
+        bucket = await self._objects.bucket(TRANSFER, self.name, action=None, deadline=self._new_deadline())
+        if not self.identity.created_from_ms <= bucket.created_unix_ms <= self.identity.created_until_ms:
+            message = f"bucket {self.name} was deleted, and another bucket has its name"
+            raise NotFound("remote.no_such_bucket", message, hint="cancel the job, or bring its bucket back")
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...]]:
         """Lists the objects under `prefix`, one page at a time."""
@@ -72,16 +96,19 @@ class OwnBucket:
             request = ListRequest(bucket=self.name, prefix=prefix, after=after)
             with _translate_errors():
                 page = await self._objects.list(TRANSFER, request, deadline=self._new_deadline())
+            await self.require_same()
             yield tuple(to_remote_object(info) for info in page.objects)
             after, more = page.next_after, page.truncated
 
     async def find(self, key: str) -> RemoteObject | None:
         try:
-            return to_remote_object(await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline()))
+            info = await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline())
         except NotFound as error:
             if error.code != "objects.no_such_key":
                 raise
-            return None
+            info = None
+        await self.require_same()
+        return None if info is None else to_remote_object(info)
 
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         with _translate_errors():
@@ -95,6 +122,7 @@ class OwnBucket:
             opened = await self._objects.open(
                 TRANSFER, self.name, key, wanted=byte_range, deadline=self._new_deadline()
             )
+        await self.require_same()
         _require_etag(opened.info, etag)
         return OwnReader(opened)
 
@@ -120,9 +148,12 @@ class OwnBucket:
 
     async def read_tags(self, key: str) -> Mapping[str, str]:
         with _translate_errors():
-            return (await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline())).headers.tags
+            info = await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline())
+        await self.require_same()
+        return info.headers.tags
 
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
+        await self.require_same()
         with _translate_errors():
             _ = await self._objects.describe(
                 TRANSFER, self.name, key, lambda old: replace(old, tags=tags), deadline=self._new_deadline()
@@ -131,6 +162,7 @@ class OwnBucket:
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         undeleted = []
         for entry in objects:
+            await self.require_same()
             condition = Precondition(if_match=(entry.etag,), is_regional=True) if entry.etag else NO_CONDITION
             try:
                 _ = await self._objects.delete(
@@ -187,6 +219,7 @@ class OwnBucket:
 
     async def _prepare_write(self, headers: ObjectHeaders) -> tuple[ObjectHeaders, Encryption | None]:
         """Returns a write's headers and encryption. With `kms`, it is encrypted even if the bucket has no default."""
+        await self.require_same()
         if headers.kms is None:
             return headers, None
         bucket = await self._objects.bucket(TRANSFER, self.name, deadline=self._new_deadline())

@@ -20,7 +20,7 @@ from dwd.objects.encryption import Encryption
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket
 from dwd.objects.transfer.core.version_plan import VersionCopy
-from dwd.objects.transfer.own_bucket import CALL_SECONDS, TRANSFER, OwnBucket
+from dwd.objects.transfer.own_bucket import ANY_BUCKET, CALL_SECONDS, TRANSFER, BucketIdentity, OwnBucket
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
@@ -30,9 +30,9 @@ class OwnVersions:
 
     is_ordered = True
 
-    def __init__(self, context: Context, objects: Objects, name: str) -> None:
+    def __init__(self, context: Context, objects: Objects, name: str, identity: BucketIdentity = ANY_BUCKET) -> None:
         self._context, self._objects, self._name = context, objects, name
-        self.bucket = OwnBucket(objects, context.clock, name)
+        self.bucket = OwnBucket(objects, context.clock, name, identity)
 
     async def require_compatible(self, *, has_versions: bool, has_locks: bool) -> None:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
@@ -53,6 +53,7 @@ class OwnVersions:
         query = ListVersions(bucket=self._name, prefix=prefix, after_key=after, limit=limit)
         while True:
             answer = await self._context.meta.list_versions(query, deadline=self._new_deadline())
+            await self.bucket.require_same()
             yield answer.versions
             if not answer.truncated:
                 return
@@ -68,9 +69,10 @@ class OwnVersions:
 
     def bucket_at_version(self, copy: VersionCopy) -> RemoteBucket:
         """Returns a view of the bucket in which a write stores the imported version that `copy` describes."""
-        return _VersionSlot(self._context, self._objects, self._name, copy)
+        return _VersionSlot(self._context, self._objects, self.bucket, copy)
 
     async def put_marker(self, copy: VersionCopy) -> None:
+        await self.bucket.require_same()
         NEW_KEY.check(key := copy.source.key)
         imported = replace(_build_import_info(copy), marker_headers=encode_headers(ObjectHeaders(origin=copy.origin)))
         _ = await propose(
@@ -90,6 +92,7 @@ class OwnVersions:
                 raise Conflict("transfer.written_here", "it was written here meanwhile")
             return replace(headers, tags=tags)
 
+        await self.bucket.require_same()
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.update_headers(
             *target, replace_tags, version=local_version_id(row), deadline=self._new_deadline()
@@ -97,6 +100,7 @@ class OwnVersions:
 
     async def set_lock(self, row: ObjectRow, retention: Lock | None, *, hold: bool | None) -> None:
         """Sets a version's retention and legal hold. None leaves a setting unchanged."""
+        await self.bucket.require_same()
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.lock_version(
             *target, version=local_version_id(row), retention=retention, hold=hold, deadline=self._new_deadline()
@@ -104,6 +108,7 @@ class OwnVersions:
 
     async def delete(self, row: ObjectRow) -> None:
         """Deletes a version. Raises PermissionDenied objects.locked, and Conflict if a client has overwritten it."""
+        await self.bucket.require_same()
         target = self._context, TRANSFER, self._name, row.key
         _ = await versions.delete_version(
             *target, local_version_id(row), expected_stamp=row.modified, deadline=self._new_deadline()
@@ -119,8 +124,8 @@ class _VersionSlot(OwnBucket):
     It ignores preconditions, because the metadata shard checks each imported version for conflicts.
     """
 
-    def __init__(self, context: Context, objects: Objects, name: str, copy: VersionCopy) -> None:
-        super().__init__(objects, context.clock, name)
+    def __init__(self, context: Context, objects: Objects, bucket: OwnBucket, copy: VersionCopy) -> None:
+        super().__init__(objects, context.clock, bucket.name, bucket.identity)
         self._context, self._origin, self._import_info = context, copy.origin, _build_import_info(copy)
 
     async def put(

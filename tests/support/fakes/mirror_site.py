@@ -57,6 +57,7 @@ class RecordMeta:
                 job=job.id,
                 kind=NAME,
                 created=self.created,
+                plan=job.plan,
                 cursor=job.cursor,
                 state=self.state,
                 arguments=arguments_of(job.arguments),

@@ -131,6 +131,12 @@ class TwoSides:
     async def here(self, _between: BucketPair) -> RemoteBucket:
         return self.near
 
+    async def encode_identities(self, *_buckets: str) -> bytes:
+        return b""
+
+    def bind(self, between: BucketPair, *_job: object) -> BucketPair:
+        return between
+
     async def require_lasting_keys(self, _between: BucketPair) -> None:
         """Its keys never expire."""
 
