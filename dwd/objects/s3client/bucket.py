@@ -168,7 +168,8 @@ class HttpBucket:
             response = await self._open_as_stored(request)
         response.close()
         headers = lowercase_headers(response.headers)
-        info = parse_remote_object(key, headers)
+        counts_tags = has_tags(headers) or headers.get("server", "").startswith("MinIO")
+        info = replace(parse_remote_object(key, headers), may_hide_tags=not counts_tags)
         try:
             return await self._fetch_tags(info, headers)
         except PermissionDenied:
@@ -312,6 +313,9 @@ class HttpBucket:
     async def keeps_tags(self, key: str) -> bool:
         return Feature.TAGS in await self.probe_features(key)
 
+    async def encrypts_on_request(self, key: str) -> bool:
+        return Feature.SSE_S3 in await self.probe_features(key)
+
     async def read_tags(self, key: str) -> Mapping[str, str]:
         answer = await self.executor.ask(Request(method="GET", key=key, query=(("tagging", ""),)))
         return await run_in_steps(answers.read_tags(answer.document))
@@ -408,6 +412,8 @@ class HttpBucket:
     async def _build_headers(self, key: str, headers: ObjectHeaders) -> dict[str, str]:
         if headers.tags and not await self.keeps_tags(key):
             headers = replace(headers, tags={})
+        if headers.kms is not None and not await self.encrypts_on_request(key):
+            headers = replace(headers, kms=None)
         named_class = {"x-amz-storage-class": self._storage_class} if self._storage_class else {}
         return build_metadata_headers(headers) | named_class
 

@@ -7,12 +7,14 @@ Source: AWS GetBucketVersioning, GetBucketLifecycleConfiguration and DeleteObjec
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
 from dwd.base.errors import DwError
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core import answers
+from dwd.objects.s3client.core.object_facts import UNVERSIONED, has_version_id
+from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, build_xml_request
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.versions import HttpVersions
@@ -22,26 +24,44 @@ from dwd.runtime.turns import run_in_steps
 
 LISTED_AT_ONCE = 16
 PAGE_MAX = 1_000
-_UNVERSIONED = frozenset({"", "null"})
 _TEMPORARY = frozenset({"InternalError", "ServiceUnavailable", "SlowDown"})
 _ABSENT_NAME = ".dwd-absent"
 
 
 async def is_versioned(bucket: HttpBucket, prefix: str) -> bool:
-    """Returns whether the bucket keeps versions. If that setting is unreadable, an object under `prefix` shows it."""
+    """Returns whether the bucket keeps versions. If that setting is unreadable, the first keys under `prefix` decide."""
+    if (setting := await read_versioning(bucket)) is not None:
+        return setting
+    async with aclosing(scan_for_versions(bucket, prefix)) as scan:
+        if (has_versions := await anext(scan, None)) is not None:
+            return has_versions
+    async with aclosing(bucket.pages(prefix=prefix)) as pages:
+        newest = max(reversed(await anext(pages)), key=lambda entry: entry.modified_unix_ms, default=None)
+    return newest is not None and has_version_id(
+        (await bucket.executor.ask(Request(method="HEAD", key=newest.key))).headers
+    )
+
+
+async def read_versioning(bucket: HttpBucket) -> bool | None:
+    """Returns whether versioning was ever enabled, or None if the credentials may not read that setting."""
     try:
         answer = await bucket.executor.ask(Request(method="GET", query=(("versioning", ""),)))
         return await run_in_steps(answers.read_versioning(answer.document))
     except DwError as error:
         if error.retryable:
             raise
-        if error.code != "remote.denied":
-            return False
-    async with aclosing(bucket.pages(prefix=prefix)) as pages:
-        for entry in (await anext(pages))[:1]:
-            head = await bucket.executor.ask(Request(method="HEAD", key=entry.key))
-            return head.headers.get("x-amz-version-id", "") not in _UNVERSIONED
-    return False
+        return None if error.code == "remote.denied" else False
+
+
+async def scan_for_versions(bucket: HttpBucket, prefix: str) -> AsyncGenerator[bool]:
+    """Yields for each page of versions whether it shows versioning. Yields nothing if they cannot be listed."""
+    try:
+        async with aclosing(HttpVersions(bucket).pages(prefix=prefix, after="", limit=PAGE_MAX)) as pages:
+            async for page in pages:
+                yield any(version.marker or version.version not in UNVERSIONED for version in page)
+    except DwError as error:
+        if error.code != "remote.denied" and not is_unsupported(error):
+            raise
 
 
 async def keeps_versions_forever(bucket: HttpBucket, prefix: str) -> bool:

@@ -32,8 +32,11 @@ class RemoteObject:
     etag_is_digest: bool = True
     """Whether the ETag is the data's MD5. It is not for multipart, SSE-C and SSE-KMS objects."""
     is_encrypted: bool = field(default=False, compare=False)
+    has_version_id: bool = field(default=False, compare=False)
     has_unread_tags: bool = False
     """Whether it has tags that the credentials may not read."""
+    may_hide_tags: bool = field(default=False, compare=False)
+    """Whether it may have tags that the server did not mention in its HEAD response."""
     has_client_tags: bool = False
     """Whether a client was the last to edit its tags. Only this cluster records that."""
 
@@ -129,6 +132,10 @@ class RemoteBucket(Protocol):
 
     async def keeps_tags(self, key: str) -> bool:
         """Returns whether the server stores tags. If not, uploads leave them out. It may test that next to `key`."""
+        ...
+
+    async def encrypts_on_request(self, key: str) -> bool:
+        """Returns whether the field `kms` of an upload's headers has an effect. It may test that next to `key`."""
         ...
 
     async def read_tags(self, key: str) -> Mapping[str, str]:

@@ -16,7 +16,7 @@ from typing import Protocol
 from dwd.base.errors import DwError
 from dwd.objects.s3client.core.answers import quote_etag, read_tags
 from dwd.objects.s3client.core.features import PROBE_NAME, Feature, Features
-from dwd.objects.s3client.core.object_facts import parse_remote_object
+from dwd.objects.s3client.core.object_facts import ENCRYPTION, SSE_S3, parse_remote_object
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
 from dwd.objects.s3client.executor import Answer, RequestExecutor
@@ -69,6 +69,8 @@ class _Probe:
         self._executor = executor
         self._key = key
         self._versions: list[str] = []
+        self._is_encrypted = False
+        """Whether the server has encrypted a write of the test object."""
 
     async def run(self) -> Features:
         key = self._key
@@ -84,6 +86,8 @@ class _Probe:
             with suppress(DwError):  # this feature is informational, so a failure must not block the write
                 if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
                     features.add(Feature.OBJECT_LOCK)
+            if not self._is_encrypted and await self._encrypts_on_request():
+                features.add(Feature.SSE_S3)
             return frozenset(features)
         finally:
             task = asyncio.current_task()
@@ -131,6 +135,11 @@ class _Probe:
         self._note_version(answer)
         return False
 
+    async def _encrypts_on_request(self) -> bool:
+        with suppress(DwError):  # a server without a key may answer with any error, also a temporary one
+            await self._write(_build_put(self._key, {ENCRYPTION: SSE_S3}))
+        return self._is_encrypted
+
     async def _read_etag(self) -> str:
         return parse_remote_object(
             self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
@@ -151,7 +160,9 @@ class _Probe:
         return _Outcome.DONE
 
     async def _write(self, request: Request) -> None:
-        self._note_version(await self._executor.send_command(request))
+        answer = await self._executor.send_command(request)
+        self._is_encrypted |= ENCRYPTION in answer.headers
+        self._note_version(answer)
 
     def _note_version(self, answer: Answer) -> None:
         if version := answer.headers.get("x-amz-version-id"):

@@ -18,8 +18,8 @@ PART_BYTES = 8 * MIB
 
 
 def describe_import_bill(pair: BucketPair, count: Count) -> str:
-    """An import lists and copies the source, and then lists it again and reads each object's metadata."""
-    reads = 2 * count.objects + count.bytes // PART_BYTES
+    """An import lists and copies the source, and then lists it again and reads each object's headers and tags."""
+    reads = 3 * count.objects + count.bytes // PART_BYTES
     units = _format_units(count, writes=2 * _count_listings(count), reads=reads, fetched=count.bytes)
     return f"{pair.remote} bills {units}"
 
@@ -33,7 +33,7 @@ def describe_mirror_bill(spec: MirrorSpec, count: Count) -> tuple[str, str]:
         month, change = _format_units(count, writes=checks), "a write, up to 2 reads and its bytes"
     else:
         first = _format_units(count, writes=listings, reads=transfers, fetched=count.bytes)
-        reads = 0 if spec.versions else WEEKS_A_MONTH * count.objects
+        reads = 0 if spec.versions else 2 * WEEKS_A_MONTH * count.objects
         month, change = _format_units(count, writes=checks, reads=reads), "up to 2 reads and its bytes"
     remote = spec.between.remote
     return f"for the first run, {remote} bills {first}", f"for each month, {month}; each change adds {change}"

@@ -184,6 +184,9 @@ class PrefixView:
     async def keeps_tags(self, key: str) -> bool:
         return await self._whole.keeps_tags(self._root + key)
 
+    async def encrypts_on_request(self, key: str) -> bool:
+        return await self._whole.encrypts_on_request(self._root + key)
+
     async def read_tags(self, key: str) -> Mapping[str, str]:
         return await self._whole.read_tags(self._root + key)
 

@@ -32,6 +32,7 @@ from dwd.objects.transfer.core.comparison import build_copy_headers
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
 from dwd.objects.transfer.core.target_history import add_mark
+from dwd.objects.transfer.lookup import confirm_tags
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.request_window import RequestWindow
@@ -77,7 +78,7 @@ class Copier:
 
     If `version` is given, the copier imports that one object version, and both buckets must be views that address it.
     The version's metadata and Object Lock settings are then preserved. If an object is encrypted, the copier sets the
-    `kms` field of its headers, which tells this cluster to encrypt the copy.
+    `kms` field of its headers, which tells the target to encrypt the copy.
 
     With `marks`, each copy gets the mark by which a mirror recognizes its own writes. Without `needs_tags`, copies get
     no tags.
@@ -245,6 +246,9 @@ class Copier:
         info = await self._source.find(wanted.key)
         if info is None:
             raise NotFound("remote.no_such_key", f"{wanted.key!r} was deleted")
+        if self._needs_tags:  # no GET of the whole object will mention them
+            tags = await confirm_tags(self._source, replace(info, may_hide_tags=True), {})
+            info = replace(info, headers=replace(info.headers, tags=tags))
         upload = await self._target.begin_upload(wanted.key, headers=self._build_headers(info, wanted))
         self._uploads[self._get_upload_name(wanted.key)] = OpenUpload(
             key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version

@@ -26,7 +26,7 @@ from dwd.objects.transfer.core.comparison import (
     is_newer,
     read_source_etag,
 )
-from dwd.objects.transfer.core.differences import Difference, DifferenceKind
+from dwd.objects.transfer.core.differences import NOT_ENCRYPTED, Difference, DifferenceKind
 from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
@@ -91,7 +91,8 @@ class Mismatch:
     target: RemoteObject | None
     reason: str = ""
     tags: Mapping[str, str] | None = None
-    """The source's tags, if nothing else differs."""
+    """The source's tags, if the contents and headers agree."""
+    lacks_encryption: bool = False
     is_unsure: bool = False
     """Whether a lookup failed, so that the objects may be equal."""
 
@@ -215,8 +216,12 @@ class ObjectComparison:
             return replace(mismatch, reason="it has changed since it was listed")
         if not has_same_headers(original.headers, copy.headers):
             return replace(mismatch, reason="it has other headers")
-        if not self._compares_tags:
-            return None
+        retagged = await self._compare_tags(mismatch, original, copy) if self._compares_tags else None
+        if original.is_encrypted and not copy.is_encrypted and await self._target.encrypts_on_request(copy.key):
+            return replace(retagged or replace(mismatch, reason=NOT_ENCRYPTED), lacks_encryption=True)
+        return retagged
+
+    async def _compare_tags(self, mismatch: Mismatch, original: RemoteObject, copy: RemoteObject) -> Mismatch | None:
         tags = await confirm_tags(self._source, original, copy.headers.tags)
         try:
             is_same = tags == await confirm_tags(self._target, copy, tags)

@@ -23,6 +23,7 @@ With `delete` or `in_use`, the job succeeds only if its last sweep finds no chan
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import aclosing
 from typing import Protocol
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied
@@ -31,9 +32,9 @@ from dwd.base.units import counted, format_bytes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.s3client import old_versions
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.bill import describe_import_bill
-from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, read_flag, read_pair
+from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
 from dwd.objects.transfer.foreign_import import ForeignWriteSweep, require_history
@@ -217,6 +218,8 @@ class ImportKind:
         if read_flag(job.arguments, FOREIGN_WRITES) and not only_aborts:
             history = await require_history(self._mirrors, between)
             return ForeignWriteSweep(job, buckets, history, prefix=prefix, replaces_newer=replaces_newer, rate=rate)
+        if verifies and VERSIONS not in job.arguments:
+            buckets = await _watch_for_versions(job, buckets[0], between), target
         tally = decode(job.cursor)
         return Sweep(job, *buckets, tally, prefix=prefix, replaces_newer=replaces_newer, rate=rate, verifies=verifies)
 
@@ -230,11 +233,42 @@ async def _require_only_current(source: RemoteBucket, pair: BucketPair) -> None:
     except PermissionDenied:  # Object Lock needs versioning, which a listing also shows
         has_locks = False
     if has_locks or await old_versions.is_versioned(source, pair.prefix):
-        raise InvalidArgument(
-            "transfer.has_versions",
-            f"{pair.url} keeps versions{' and locks' if has_locks else ''}, which this import would leave behind",
-            hint="pass --versions to copy them, or --current-only to leave them out",
-        )
+        raise _build_versions_error(pair, has_locks=has_locks)
+
+
+async def _watch_for_versions(job: RunningJob, source: RemoteBucket, pair: BucketPair) -> RemoteBucket:
+    """Returns the source for the verification. If the plan could only sample it, all of its keys are searched now."""
+    if not isinstance(source, HttpBucket) or await old_versions.read_versioning(source) is not None:
+        return source
+    is_listed = False
+    async with aclosing(old_versions.scan_for_versions(source, pair.prefix)) as scan:
+        async for has_versions in scan:
+            if has_versions:
+                raise _build_versions_error(pair)
+            is_listed = True
+            await job.report()
+    return source if is_listed else _UnversionedSource(source, pair)
+
+
+class _UnversionedSource(PrefixView):
+    """Fails the lookup of each object that has a version ID."""
+
+    def __init__(self, whole: RemoteBucket, pair: BucketPair) -> None:
+        super().__init__(whole, "")
+        self._pair = pair
+
+    async def find(self, key: str) -> RemoteObject | None:
+        if (found := await super().find(key)) is not None and found.has_version_id:
+            raise _build_versions_error(self._pair)
+        return found
+
+
+def _build_versions_error(pair: BucketPair, *, has_locks: bool = False) -> InvalidArgument:
+    return InvalidArgument(
+        "transfer.has_versions",
+        f"{pair.url} keeps versions{' and locks' if has_locks else ''}, which this import would leave behind",
+        hint="pass --versions to copy them, or --current-only to leave them out",
+    )
 
 
 async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_settle: bool = False) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from itertools import pairwise
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, PermissionDenied
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.s3client.core.refusals import is_unsupported
@@ -62,13 +62,17 @@ async def find_counterparts(
 
 
 async def confirm_tags(bucket: RemoteBucket, found: RemoteObject, other: Mapping[str, str]) -> Mapping[str, str]:
-    """Returns the tags of an object whose counterpart has the tags `other`. Some servers omit tags from HEAD."""
-    if not found.has_unread_tags and (found.headers.tags or not other):
+    """Returns the tags of an object whose counterpart has the tags `other`. Some servers omit tags from HEAD.
+
+    Raises PermissionDenied only if there is a sign of tags, since many credentials may only list and read objects.
+    """
+    are_expected = found.has_unread_tags or bool(other)
+    if found.headers.tags or not (are_expected or found.may_hide_tags):
         return found.headers.tags
     try:
         return await bucket.read_tags(found.key)
     except DwError as error:
-        if not is_unsupported(error):
+        if not is_unsupported(error) and (are_expected or not isinstance(error, PermissionDenied)):
             raise
         return {}
 

@@ -146,6 +146,10 @@ class OwnBucket:
         del key
         return True
 
+    async def encrypts_on_request(self, key: str) -> bool:
+        del key
+        return True
+
     async def read_tags(self, key: str) -> Mapping[str, str]:
         with _translate_errors():
             info = await self._objects.head(TRANSFER, self.name, key, deadline=self._new_deadline())

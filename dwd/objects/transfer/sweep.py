@@ -318,7 +318,7 @@ class Sweep:
         return await comparison.find_mismatches([(entry, listed.get(entry.key)) for entry in page])
 
     async def _copy(self, wanted: RemoteObject, due: Mismatch) -> bool:
-        if due.tags is not None:
+        if due.tags is not None and not due.lacks_encryption:
             await self._copier.copy_tags(due.key, due.tags)
             return True
         async with self._large if wanted.size > SMALL_BYTES_MAX else nullcontext():

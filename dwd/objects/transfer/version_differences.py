@@ -9,12 +9,14 @@ from dwd.base.versions import LATEST, UNLOCKED
 from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.core.retries import is_outage
+from dwd.objects.context import object_info
 from dwd.objects.core.headers import decode_if_extended, decode_import_origin
 from dwd.objects.core.names import NULL
+from dwd.objects.encryption import EncryptionMode
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.versions import HttpVersions
-from dwd.objects.transfer.core.differences import Difference, DifferenceKind
+from dwd.objects.transfer.core.differences import NOT_ENCRYPTED, Difference, DifferenceKind
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.differences import Position
 from dwd.objects.transfer.hidden_keys import find_hidden_keys
@@ -69,7 +71,7 @@ class VersionComparison:
         return differences, replace(position, after=next(reversed(source)))
 
     async def _find_other_metadata(self, version: ListedVersion, row: ObjectRow) -> str:
-        """Returns why a copy's tags or lock do not match the source, or an empty string."""
+        """Returns why a copy's tags, lock or encryption do not match the source, or an empty string."""
         bucket, own_tags = self._remote.bucket_at_version(version), decode_if_extended(row.headers).tags
         try:
             source = await bucket.find(version.key)
@@ -80,6 +82,8 @@ class VersionComparison:
             return f"it was copied, but its tags and lock cannot be compared: {error.message}"
         if source is None:
             return "it was copied, but the server no longer returns it"
+        if source.is_encrypted and object_info(row).encryption.mode is EncryptionMode.NONE:
+            return NOT_ENCRYPTED
         if own_tags != tags:
             return "it has other tags here than in the source"
         return "it has another lock here than in the source" if (source.headers.lock or UNLOCKED) != row.lock else ""

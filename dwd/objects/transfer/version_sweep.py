@@ -26,12 +26,14 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.context import object_info
 from dwd.objects.core.edits import has_client_tags
 from dwd.objects.core.headers import decode_if_extended, decode_import_origin
+from dwd.objects.encryption import EncryptionMode
 from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import is_newer
+from dwd.objects.transfer.core.differences import NOT_ENCRYPTED
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, SweepProgress, encode
 from dwd.objects.transfer.core.version_plan import VersionCopy, find_deleted_at_source, plan_key
 from dwd.objects.transfer.hidden_keys import find_hidden_keys
@@ -273,6 +275,8 @@ class VersionSweep(Sweep):
             await self._own.set_lock(row, None if is_retained_alike else retention, hold=lock.hold or None)
         if row.lock.hold and not lock.hold:
             raise Conflict("transfer.legal_hold", "it has a legal hold here, but not in the source")
+        if source.is_encrypted and object_info(row).encryption.mode is EncryptionMode.NONE:
+            raise Conflict("transfer.not_encrypted", f"{NOT_ENCRYPTED}; delete that version here")
         if has_other_tags and keeps_tags:
             raise Conflict("transfer.other_tags", "it has other tags here than in the source")
         return has_other_tags or lock != row.lock

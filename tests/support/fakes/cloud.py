@@ -31,6 +31,7 @@ from tests.support.fakes.scripted_server import NoChance
 BEFORE, AFTER, LATE = FAULTS = ("before", "after", "late")
 """A request fails before it takes effect, or afterwards, or it takes effect when `deliver` is called."""
 DENIED = "denied"
+_ENCRYPTION = "x-amz-server-side-encryption"
 _KINDS = {"list-type": "LIST", "versions": "LIST", "delete": "DELETE"}
 
 
@@ -62,6 +63,8 @@ class Cloud:
         self.denied = set()
         self.rules = ""
         self.has_lock = False
+        self.encryption = "never"
+        """It can also be "on request", or the name of the bucket's default encryption."""
         self.unix_ms = 1_700_000_000_000
         self.bucket = None
         self._ids = itertools.count(1)
@@ -114,8 +117,12 @@ class Cloud:
             etag = found and f'"{found.etag}"'
             if (found and "if-none-match" in headers) or headers.get("if-match", etag) != etag:
                 return _error(412, "PreconditionFailed")
+            if _ENCRYPTION in headers and self.encryption == "never":
+                return _error(501, "NotImplemented")
             stored = self.store(key, body)
             stored.metadata = {name: value for name, value in headers.items() if name.lower().startswith("x-amz-meta-")}
+            if _ENCRYPTION in headers or self.encryption not in {"never", "on request"}:
+                stored.metadata[_ENCRYPTION] = headers.get(_ENCRYPTION, self.encryption)
             return web.Response(headers=self._headers(stored))
         if method == "DELETE":
             self._remove(key, query.get("versionId"))

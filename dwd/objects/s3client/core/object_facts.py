@@ -21,6 +21,9 @@ from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
 from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.values import Checksum, ObjectHeaders
 
+ENCRYPTION, SSE_S3 = "x-amz-server-side-encryption", "AES256"
+UNVERSIONED = frozenset({"", "null"})
+"""The version IDs of objects that were written without versioning."""
 _SYSTEM = (
     "cache-control",
     "content-disposition",
@@ -60,7 +63,8 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
         ),
         checksum=_parse_checksum(headers),
         etag_is_digest=is_md5_etag(etag) and not uses_sse_c_or_kms(headers),
-        is_encrypted="x-amz-server-side-encryption" in headers,
+        is_encrypted=ENCRYPTION in headers,
+        has_version_id=has_version_id(headers),
     )
 
 
@@ -100,8 +104,12 @@ def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:
 
 def uses_sse_c_or_kms(headers: Mapping[str, str]) -> bool:
     """Returns whether the object uses SSE-C or SSE-KMS, so that its ETag is not its MD5."""
-    is_kms = headers.get("x-amz-server-side-encryption", "").startswith("aws:kms")
+    is_kms = headers.get(ENCRYPTION, "").startswith("aws:kms")
     return is_kms or any(name in headers for name in _OWN_KEY)
+
+
+def has_version_id(headers: Mapping[str, str]) -> bool:
+    return headers.get("x-amz-version-id", "") not in UNVERSIONED
 
 
 def has_tags(headers: Mapping[str, str]) -> bool:
@@ -113,6 +121,7 @@ def build_metadata_headers(said: ObjectHeaders) -> dict[str, str]:
     """Returns the request headers that store an object with this metadata."""
     return {
         **({"x-amz-tagging": urlencode(said.tags, quote_via=quote)} if said.tags else {}),
+        **({ENCRYPTION: SSE_S3} if said.kms is not None else {}),
         "content-type": said.content_type,
         **said.system,
         **{_USER_PREFIX + name: value for name, value in said.user.items()},

@@ -6,6 +6,8 @@ from enum import StrEnum
 
 from dwd.base.frozen import frozen
 
+NOT_ENCRYPTED = "its copy is not encrypted"
+
 
 class DifferenceKind(StrEnum):
     MISSING = "missing"
