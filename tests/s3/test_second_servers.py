@@ -11,18 +11,19 @@ from typing import ClassVar
 import pytest
 
 from dwd.features.backup.repository.targets.s3 import S3Target
+from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials
-from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.ports import NO_HEADERS, RemoteBucket
 from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.lookup import find_counterparts
 from dwd.runtime.clock import SystemClock, SystemRng
 from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
-from tests.support.fakes.two_sides import fill
+from tests.support.fakes.two_sides import fill, held, put_in_parts
 from tests.support.s3.second_servers import SERVERS, SecondServer
 
 FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")
@@ -40,7 +41,7 @@ class OnSecondServer(RemoteBucketContract):
     """A bucket of its own for each test."""
 
     kind: ClassVar[str]
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED}
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED, Feature.SSE_S3}
 
     @pytest.fixture
     async def bucket(self, second: SecondServer) -> AsyncIterator[RemoteBucket]:
@@ -51,9 +52,17 @@ class OnSecondServer(RemoteBucketContract):
             yield HttpBucket(server, keys, ServerAddress(endpoint=second.endpoint), name, MemoryFeatures())
 
     async def test_probe_finds_the_features_and_leaves_nothing(self, bucket: HttpBucket) -> None:
-        assert await bucket.detect_features("a/") == self.supports
+        assert await bucket.detect_features("a/") - {Feature.SSE_S3} == self.supports
         assert await listed(bucket) == []
         assert not await bucket.has_object_lock()
+
+    async def test_upload_is_encrypted_where_the_probe_says_so(self, bucket: HttpBucket) -> None:
+        headers = replace(NO_HEADERS, kms=KmsOptions())
+        await fill(bucket, {"whole": b"secret"}, headers)
+        await put_in_parts(bucket, "parts", [b"secret"], headers)
+        assert await held(bucket) == {"parts": b"secret", "whole": b"secret"}
+        for key in ("whole", "parts"):
+            assert (await bucket.find(key)).is_encrypted == await bucket.encrypts_on_request(key)
 
     async def test_listing_resumes_after_every_key(self, bucket: HttpBucket) -> None:
         await fill(bucket, dict.fromkeys(("a-b", "a.c/1", "a/", "a/1", "a/b/", "a/b/2", "a0", "e/", "z/"), b""))
@@ -103,7 +112,7 @@ class TestGarage(OnSecondServer):
 @pytest.mark.campaign
 class TestCeph(OnSecondServer):
     kind = "ceph"
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH}
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH, Feature.SSE_S3}
     tells_parts: ClassVar = False
 
     async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:

@@ -29,7 +29,7 @@ _ABSENT_NAME = ".dwd-absent"
 
 
 async def is_versioned(bucket: HttpBucket, prefix: str) -> bool:
-    """Returns whether the bucket keeps versions. If that setting is unreadable, the first keys under `prefix` decide."""
+    """Returns whether the bucket keeps versions. If that setting is unreadable, a page under `prefix` decides."""
     if (setting := await read_versioning(bucket)) is not None:
         return setting
     async with aclosing(scan_for_versions(bucket, prefix)) as scan:

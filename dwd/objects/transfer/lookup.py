@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from itertools import pairwise
 
-from dwd.base.errors import DwError, PermissionDenied
+from dwd.base.errors import DwError, NotFound, PermissionDenied
 from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.s3client.core.refusals import is_unsupported
@@ -64,7 +64,7 @@ async def find_counterparts(
 async def confirm_tags(bucket: RemoteBucket, found: RemoteObject, other: Mapping[str, str]) -> Mapping[str, str]:
     """Returns the tags of an object whose counterpart has the tags `other`. Some servers omit tags from HEAD.
 
-    Raises PermissionDenied only if there is a sign of tags, since many credentials may only list and read objects.
+    Raises PermissionDenied and NotFound only if there is a sign of tags. Many credentials may only list and read.
     """
     are_expected = found.has_unread_tags or bool(other)
     if found.headers.tags or not (are_expected or found.may_hide_tags):
@@ -72,7 +72,7 @@ async def confirm_tags(bucket: RemoteBucket, found: RemoteObject, other: Mapping
     try:
         return await bucket.read_tags(found.key)
     except DwError as error:
-        if not is_unsupported(error) and (are_expected or not isinstance(error, PermissionDenied)):
+        if not is_unsupported(error) and (are_expected or not isinstance(error, NotFound | PermissionDenied)):
             raise
         return {}
 

@@ -32,6 +32,7 @@ BEFORE, AFTER, LATE = FAULTS = ("before", "after", "late")
 """A request fails before it takes effect, or afterwards, or it takes effect when `deliver` is called."""
 DENIED = "denied"
 _ENCRYPTION = "x-amz-server-side-encryption"
+_STORED = ("x-amz-meta-", "content-type")
 _KINDS = {"list-type": "LIST", "versions": "LIST", "delete": "DELETE"}
 
 
@@ -120,7 +121,7 @@ class Cloud:
             if _ENCRYPTION in headers and self.encryption == "never":
                 return _error(501, "NotImplemented")
             stored = self.store(key, body)
-            stored.metadata = {name: value for name, value in headers.items() if name.lower().startswith("x-amz-meta-")}
+            stored.metadata = {name: value for name, value in headers.items() if name.lower().startswith(_STORED)}
             if _ENCRYPTION in headers or self.encryption not in {"never", "on request"}:
                 stored.metadata[_ENCRYPTION] = headers.get(_ENCRYPTION, self.encryption)
             return web.Response(headers=self._headers(stored))

@@ -68,7 +68,7 @@ async def test_stored_bytes_are_asked_for_when_the_server_unpacks_them() -> None
 async def test_probe_is_kept_only_when_its_answers_were_understood() -> None:
     """Source: Garage 2.2 ignores conditions, as TestGarage shows. The proxy's 400 is made up."""
     lacking = error("NotImplemented", status=501)
-    answers = [STORED, Scripted(status=400), *[STORED] * 4, lacking, STORED, lacking, Scripted(status=204)]
+    answers = [STORED, Scripted(status=400), *[STORED] * 4, lacking, STORED, lacking, lacking, Scripted(status=204)]
     async with scripted(answers, store=MemoryFeatures()) as (bucket, seen):
         assert await code_of(bucket.detect_features("a/"), DwError) == "remote.refused"
         assert await bucket.detect_features("a/") == await bucket.detect_features("b/") == frozenset()

@@ -96,8 +96,9 @@ async def test_import_writes_nothing_to_a_namesake_that_appears_within_a_page() 
 
     job = SoloJob(await kind.plan(PAIR, force=False), PAIR)
     site.source.open = swap_and_open
+    await kind.run(job)
     with pytest.raises(NotFound, match="another bucket"):
-        await kind.run(job)
+        await kind.verify(job)
     assert await held(site.target) == {"secret": b"bob's"}
 
 
