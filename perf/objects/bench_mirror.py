@@ -153,6 +153,8 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=1_000_000)
     options = parser.parse_args()
     objects = SMALL if options.quick else options.objects
+    if missing := [name for name in ("minio", "mc", "rclone") if not shutil.which(name)]:
+        print(f"copying is not measured, because PATH lacks {', '.join(missing)}", flush=True)
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         during, after, requests, peak = measure_following(Path(scratch), objects)
         small_peak = peak if objects == SMALL else measure_following(Path(scratch), SMALL)[3]
@@ -160,12 +162,10 @@ def main() -> None:
         verdicts.append(judged(peak / small_peak, most=1.5))
         names = ("seconds of a change during a check", "after it", "idle requests", "memory over the small bucket's")
         print(f"{objects:,} objects: " + "; ".join(map(" ".join, zip(names, verdicts, strict=True))), flush=True)
-        if SingleMinIO.installed() and shutil.which("rclone"):
+        if not missing:
             verdicts += measure_filling(
                 Path(scratch), rounds=1 if options.quick else 3, share=8 if options.quick else 1
             )
-        else:
-            print("copying was not measured: put minio, mc and rclone on PATH")
     sys.exit(1 if any("!" in verdict for verdict in verdicts) else 0)
 
 

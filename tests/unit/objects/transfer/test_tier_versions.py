@@ -7,10 +7,14 @@ import random  # noqa: TID251 - seeded, in a test
 import pytest
 
 from dwd.api.admin.storage_classes import list_tier_warnings
+from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.old_versions import keeps_versions_forever
+from dwd.objects.s3client.probe import MemoryFeatures
+from dwd.objects.tiering.remote_tiers import RemoteTiers
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.cloud import AFTER, FAULTS, serve_cloud
 from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.scripted_server import MODIFIED, Scripted, scripted
 from tests.support.fakes.tier_node import ADMIN, DEPOT, tier_node
 from tests.support.objects.bodies import BytesBody
 
@@ -115,3 +119,13 @@ async def test_blocks_move_and_are_freed_when_any_request_may_fail(tiered, cloud
     assert len(names) >= 3
     assert not await tiered.depots.remove(DEPOT.scheme, names)
     assert not cloud.stored_bytes()
+
+
+@pytest.mark.parametrize("checks_md5", [False, True])
+async def test_tier_reads_a_block_back_from_a_kms_bucket_only_when_the_server_checks_no_digest(checks_md5) -> None:
+    headers = {"etag": f'"{"a" * 32}"', "x-amz-server-side-encryption": "aws:kms", "last-modified": MODIFIED}
+    store = MemoryFeatures(frozenset({Feature.CONTENT_MD5} if checks_md5 else ()))
+    async with scripted([Scripted(headers=headers), Scripted(headers=headers, body=b"block")], store=store) as served:
+        bucket, seen = served
+        await RemoteTiers._put(None, bucket, "k", b"block")
+    assert [request.method for request in seen] == (["PUT"] if checks_md5 else ["PUT", "GET"])
