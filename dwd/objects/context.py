@@ -45,7 +45,7 @@ from dwd.objects.at_rest import ObjectKeys, bucket_encryption, object_encryption
 from dwd.objects.class_retention import extend_retention, retention_classes
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.content_validator import ContentValidator
-from dwd.objects.core.edits import has_client_tags
+from dwd.objects.core.edits import UNEDITED, read_tag_history
 from dwd.objects.core.headers import DEFAULT, decode_headers, decode_if_extended, decode_import_origin
 from dwd.objects.core.names import version_name
 from dwd.objects.core.object_lock import choose_version_lock, decode_rule
@@ -302,7 +302,9 @@ def object_info(
         version=version_id(row),
         lock=row.lock,
         replication=replication,
-        has_client_tags=headers is None and EDITS_SEARCH_BYTES in row.headers and has_client_tags(row.headers),
+        tag_history=read_tag_history(row.headers)
+        if headers is None and EDITS_SEARCH_BYTES in row.headers
+        else UNEDITED,
     )
 
 

@@ -13,6 +13,7 @@ from dwd.base.versions import UNLOCKED, Lock, Origin, Versioning
 from dwd.base.writers import UNKNOWN, Writer
 from dwd.objects.access.facts import NO_FACTS, RequestFacts, Said
 from dwd.objects.access.rights import Rights
+from dwd.objects.core.edits import UNEDITED, TagHistory
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 
 ANY_POLICY = Policy(profile="")
@@ -178,8 +179,8 @@ class ObjectInfo:
     """Whether the key already had an object. Only `put` sets it."""
     replication: ReplicationStatus | None = None
     """The replication status. `head` and `open` set it if the bucket has an explicit list of regions."""
-    has_client_tags: bool = False
-    """Whether a client was the last to edit the tags. `head` sets it."""
+    tag_history: TagHistory = UNEDITED
+    """The edits of the tags. `head` sets it."""
 
 
 @fast_dataclass

@@ -31,6 +31,7 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
 from dwd.objects.class_retention import classification_of, rules_changed_error
 from dwd.objects.context import lock_for, propose
+from dwd.objects.core.edits import record_undo
 from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
 from dwd.objects.versions import build_description
 from dwd.runtime.budget import ByteBudget
@@ -160,7 +161,7 @@ async def revert_edits(dr: DrContext, bucket: BucketRow, selection: Selection, r
     def build(row: ObjectRow, headers: bytes, current: BucketRow) -> DescribeObject:
         if classification_of(dr.meta.view, current) != selection.classes:
             raise rules_changed_error(current.name)  # the job then decides again
-        return build_description(row, headers, current)
+        return build_description(row, record_undo(row.headers, headers, dr.clock.unix_ms()), current)
 
     async def revert(listed: ObjectRow) -> None:
         query = HeadObject(bucket=bucket.name, key=listed.key, version=listed.version)

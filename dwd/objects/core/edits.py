@@ -7,7 +7,7 @@ it, so no client sees it and no copy inherits it. Earlier releases ignore it.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from dwd.base.header_format import EDITS, EDITS_SEARCH_BYTES, decode_header_parts, encode_header_parts
@@ -20,7 +20,7 @@ EDITS_MAX, BYTES_MAX = 8, 4 * KIB
 """Beyond these limits, the oldest edits keep only their last time, and their writer if they had only one."""
 LOCK = "lock"
 _REVERTIBLE = ("tags", "access")
-_JOINED = ""
+_JOINED, _UNDONE = "", "undone"
 
 
 class _Edit(NamedTuple):
@@ -34,6 +34,18 @@ class _Edit(NamedTuple):
     @property
     def writer(self) -> Writer:
         return Writer(self.user, self.key)
+
+
+class TagHistory(NamedTuple):
+    """What is known about the edits of a version's tags. Times are Unix milliseconds."""
+
+    client_ms: int = 0
+    """The time of the last edit if that may be a client's, and not that of a job such as an import. Otherwise 0."""
+    earlier: tuple[tuple[int, Mapping[str, str] | None], ...] = ()
+    """The time of each edit and the tags that it replaced, or None if those are forgotten."""
+
+
+UNEDITED = TagHistory()
 
 
 class Reverted(NamedTuple):
@@ -57,10 +69,20 @@ def record_lock_edit(headers: bytes, before: Lock, writer: Writer, unix_ms: int)
     return _encode(headers, [*_decode(headers), _Edit(unix_ms, *writer[:2], LOCK, _format_lock(before))], {})
 
 
-def has_client_tags(headers: bytes) -> bool:
-    """Returns whether the last edit of the tags may be a client's, and not that of a job such as an import."""
-    writers = [edit.writer for edit in _decode(headers) if edit.name in {"tags", _JOINED}]
-    return bool(writers) and writers[-1] != CLUSTER
+def record_undo(old: bytes, reverted: bytes, unix_ms: int) -> bytes:
+    """Returns the headers `reverted` with a note if their tags differ, since the edits that explain it are gone."""
+    if decode_header_parts(old).more.get("tags") == decode_header_parts(reverted).more.get("tags"):
+        return reverted
+    return _encode(reverted, [*_decode(reverted), _Edit(unix_ms, *CLUSTER[:2], _UNDONE, "")], {})
+
+
+def read_tag_history(headers: bytes) -> TagHistory:
+    edits = [edit for edit in _decode(headers) if edit.name in {"tags", _JOINED, _UNDONE}]
+    last = next((edit for edit in reversed(edits) if edit.name != _UNDONE), None)
+    return TagHistory(
+        client_ms=last.unix_ms if last and last.writer != CLUSTER else 0,
+        earlier=tuple((edit.unix_ms, (json.loads(edit.before) or {}) if edit.before else None) for edit in edits),
+    )
 
 
 def keep_edits(old: bytes, new: bytes) -> bytes:
@@ -79,7 +101,7 @@ def revert_edits(
     settled, has_matched, is_lost = {"tags"} if keeps_tags else set[str](), False, False
     for edit in reversed(_decode(headers)):
         stamp = stamp_from_unix_ms(edit.unix_ms)
-        is_selected = selects(stamp, edit.writer)
+        is_selected = edit.name != _UNDONE and selects(stamp, edit.writer)
         has_matched |= is_selected
         if edit.name == _JOINED:
             is_lost = is_selected or (edit.writer == UNKNOWN and stamp >= since)

@@ -11,6 +11,7 @@ from dataclasses import field
 from typing import Protocol, runtime_checkable
 
 from dwd.base.frozen import frozen
+from dwd.objects.core.edits import TagHistory
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
@@ -37,8 +38,13 @@ class RemoteObject:
     """Whether it has tags that the credentials may not read."""
     may_hide_tags: bool = field(default=False, compare=False)
     """Whether it may have tags that the server did not mention in its HEAD response."""
-    has_client_tags: bool = False
-    """Whether a client was the last to edit its tags. Only this cluster records that."""
+    tag_history: TagHistory | None = field(default=None, compare=False)
+    """The edits of its tags. Only this cluster records them."""
+
+    @property
+    def client_tags_ms(self) -> int:
+        """When a client edited its tags, or 0 unless that is known to be the last edit."""
+        return self.tag_history.client_ms if self.tag_history else 0
 
 
 @frozen

@@ -146,10 +146,12 @@ class Copier:
         tags = headers.tags if self._needs_tags else {}
         return replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
 
-    async def copy_tags(self, key: str, tags: Mapping[str, str]) -> None:
-        """Sets the tags of an existing copy."""
-        await self._require_tags_kept(key)
-        await self._target.set_tags(key, tags)
+    async def copy_tags(self, copy: RemoteObject, tags: Mapping[str, str]) -> None:
+        """Sets the tags of an existing copy. Raises Conflict remote.changed if it was replaced since its lookup."""
+        await self._require_tags_kept(copy.key)
+        if (current := await self._target.find(copy.key)) is None or current.etag != copy.etag:
+            raise Conflict("remote.changed", f"{copy.key!r} was modified concurrently in the target")
+        await self._target.set_tags(copy.key, tags)
 
     async def _require_tags_kept(self, key: str) -> None:
         if not await self._target.keeps_tags(key):
@@ -229,7 +231,7 @@ class Copier:
         if original is not None and original.headers.tags:
             copy = await self._target.find(key)
             if copy is not None and copy.etag == etag and not copy.headers.tags:
-                await self.copy_tags(key, original.headers.tags)
+                await self.copy_tags(copy, original.headers.tags)
 
     async def _resume_or_begin_upload(
         self, wanted: RemoteObject, part_bytes: int

@@ -185,13 +185,13 @@ class ObjectComparison:
 
     async def _judge(self, suspected: Mismatch, listed: RemoteObject, *, is_listed: bool) -> Mismatch | None:
         source = suspected.source
-        history = self._history if self._history and self._history.needs_lookup(listed) else None
-        if history is None and self._replaces_newer and (source is None or source.size != listed.size):
+        if self._history is None and self._replaces_newer and (source is None or source.size != listed.size):
             return suspected
         if (target := await self._target.find(listed.key) if is_listed else listed) is None:
             return None if source is None else replace(suspected, kind=DifferenceKind.MISSING, target=None)
         if target.etag == listed.etag:  # only listings have milliseconds
             target = replace(target, modified_unix_ms=listed.modified_unix_ms)
+        history = self._history if self._history and self._history.needs_lookup(target) else None
         mismatch, foreign = replace(suspected, target=target), history and history.judge_write(source, target)
         if source is None:
             return replace(mismatch, kind=foreign or mismatch.kind)
@@ -200,7 +200,8 @@ class ObjectComparison:
                 is_adopted = foreign and self._adopts and self._scrutinize(source, target) is Scrutiny.METADATA
                 return mismatch if is_adopted else None
             mismatch = described
-        is_edited = mismatch.tags is not None and target.has_client_tags
+            foreign = None if mismatch.reason == NOT_ENCRYPTED else foreign  # an equal copy loses nobody's write
+        is_edited = mismatch.tags is not None and target.client_tags_ms > 0
         if not self._replaces_newer and (is_edited or is_newer(target, source)):
             return replace(mismatch, kind=DifferenceKind.NEWER)
         return replace(mismatch, kind=await self._allow_for_import(foreign, mismatch, target)) if foreign else mismatch
@@ -214,8 +215,10 @@ class ObjectComparison:
         original = await self._source.find(source.key) if is_listed else source
         if original is None or (original.size and original.etag != source.etag):
             return replace(mismatch, reason="it has changed since it was listed")
+        original = replace(original, modified_unix_ms=source.modified_unix_ms)
         if not has_same_headers(original.headers, copy.headers):
-            return replace(mismatch, reason="it has other headers")
+            edit = self._history and self._history.judge_edit(original, copy)
+            return replace(mismatch, kind=edit or mismatch.kind, reason="it has other headers")
         retagged = await self._compare_tags(mismatch, original, copy) if self._compares_tags else None
         if original.is_encrypted and not copy.is_encrypted and await self._target.encrypts_on_request(copy.key):
             return replace(retagged or replace(mismatch, reason=NOT_ENCRYPTED), lacks_encryption=True)
@@ -224,10 +227,15 @@ class ObjectComparison:
     async def _compare_tags(self, mismatch: Mismatch, original: RemoteObject, copy: RemoteObject) -> Mismatch | None:
         tags = await confirm_tags(self._source, original, copy.headers.tags)
         try:
-            is_same = tags == await confirm_tags(self._target, copy, tags)
+            copy_tags = await confirm_tags(self._target, copy, tags)
         except PermissionDenied:  # they can still be written
             return replace(mismatch, reason="the tags of its copy cannot be read", tags=tags)
-        return None if is_same else replace(mismatch, reason="it has other tags", tags=tags)
+        if tags == copy_tags:
+            return None
+        copy = replace(copy, headers=replace(copy.headers, tags=copy_tags))
+        edit = self._history and self._history.judge_edit(original, copy)
+        kind = edit if edit and (copy_tags or await self._target.keeps_tags(copy.key)) else mismatch.kind
+        return replace(mismatch, kind=kind, target=copy, reason="it has other tags", tags=tags)
 
     async def _allow_for_import(self, kind: DifferenceKind, mismatch: Mismatch, target: RemoteObject) -> DifferenceKind:
         """Corrects the kind of a foreign write if the source's object was itself brought back from the target."""

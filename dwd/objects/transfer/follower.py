@@ -293,6 +293,10 @@ class Follower:
         )
         if not (self._spec.versions or backlog.count(Cause.FOREIGN)):
             await self._records.update_history(self._spec, TargetHistory.without_doubts, self._job.fence)
+        if self._state.thorough_ms and self._records.marks_all_copies():  # release 1.5 neither copies nor records edits
+            await self._records.update_history(
+                self._spec, lambda old: replace(old, has_compared_metadata=True), self._job.fence
+            )
         await self._save(at_once=True)
         is_in_step = not (backlog.count(*Cause) or state.has_gap)
         in_step_ms = max(status.in_step_ms, status.began_ms if is_in_step else 0)

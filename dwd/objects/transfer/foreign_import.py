@@ -12,8 +12,8 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
-from dwd.objects.transfer.bucket_pair import BucketPair
-from dwd.objects.transfer.core.comparison import Scrutiny, SyncAction, compare_head
+from dwd.objects.transfer.bucket_pair import BucketPair, read_flag
+from dwd.objects.transfer.core.comparison import SyncAction, compare_head
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
 from dwd.objects.transfer.core.progress import decode
 from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
@@ -39,6 +39,14 @@ async def require_history(records: MirrorRecords | None, pair: BucketPair) -> Ta
     )
 
 
+def compare_with_mirror(
+    local: RemoteBucket, remote: RemoteBucket, history: TargetHistory, prefix: str
+) -> ObjectComparison:
+    """Compares the two buckets as their outward mirror does."""
+    compares_tags = not read_flag(history.arguments, "no_tags")
+    return ObjectComparison(local, remote, prefix=prefix, history=history, compares_tags=compares_tags)
+
+
 class ForeignWriteSweep(Sweep):
     """Copies the foreign writes from a mirror's target into its source. `sides` are the remote and the local bucket.
 
@@ -59,13 +67,9 @@ class ForeignWriteSweep(Sweep):
         rate: TokenBucket | None,
     ) -> None:
         super().__init__(job, *sides, decode(job.cursor), prefix=prefix, replaces_newer=replaces_newer, rate=rate)
-        self._comparison = ObjectComparison(*reversed(sides), prefix=prefix, history=history, scrutinize=self._choose)
+        self._comparison = compare_with_mirror(sides[1], sides[0], history, prefix)
         self._history = history
         self._planned: list[Mismatch] = []
-
-    def _choose(self, local: RemoteObject, remote: RemoteObject) -> Scrutiny:
-        del local
-        return Scrutiny.METADATA if self._history.needs_lookup(remote) else Scrutiny.SIZE
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
         local, remote = await self._find_in_target(page), {entry.key: entry for entry in page}
@@ -76,7 +80,8 @@ class ForeignWriteSweep(Sweep):
                 kind=DifferenceKind.NEWER if self._is_kept(mismatch) else mismatch.kind,
                 source=remote[mismatch.key],
                 target=mismatch.source,
-                tags=None,
+                tags=mismatch.target.headers.tags if mismatch.target and mismatch.tags is not None else None,
+                lacks_encryption=False,
             )
             for mismatch in found
             if mismatch.is_unsure or mismatch.kind in FOREIGN - {DifferenceKind.DELETED_THERE}
@@ -97,7 +102,10 @@ class ForeignWriteSweep(Sweep):
 
     async def _is_imported(self, entry: RemoteObject, local: RemoteObject | None) -> bool:
         """Returns whether an earlier sweep has brought this object back. It still counts in the job's result."""
-        if local is None or local.modified_unix_ms < self._history.in_step_ms - RECENT_MS:
+        if local is None or (copy := await self._target.find(entry.key)) is None:
             return False
-        copy = await self._target.find(entry.key)
-        return copy is not None and read_mark(copy) is not None and compare_head(entry, copy) is SyncAction.SAME
+        since_ms, edits = self._history.in_step_ms - RECENT_MS, copy.tag_history.earlier if copy.tag_history else ()
+        if not copy.client_tags_ms and any(edited_ms >= since_ms for edited_ms, _ in edits):
+            return True
+        is_recent_copy = copy.modified_unix_ms >= since_ms and read_mark(copy) is not None
+        return is_recent_copy and compare_head(entry, copy) is SyncAction.SAME

@@ -37,7 +37,7 @@ from dwd.objects.transfer.bill import describe_import_bill
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair, PrefixView, read_flag, read_pair
 from dwd.objects.transfer.core.progress import SweepProgress, decode, encode
 from dwd.objects.transfer.differences import Comparison, ObjectComparison
-from dwd.objects.transfer.foreign_import import ForeignWriteSweep, require_history
+from dwd.objects.transfer.foreign_import import ForeignWriteSweep, compare_with_mirror, require_history
 from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.size_estimate import count_all, count_all_versions, count_first_pages, count_versions
 from dwd.objects.transfer.sweep import Sweep
@@ -162,7 +162,7 @@ class ImportKind:
         source, target = await self._places.there(pair), await self._places.here(pair)
         if read_flag(arguments, FOREIGN_WRITES):
             history = await require_history(self._mirrors, pair)
-            comparison = ObjectComparison(target, source, prefix=pair.prefix, history=history)
+            comparison = compare_with_mirror(target, source, history, pair.prefix)
             comparison.reads_target = True
             return comparison
         return ObjectComparison(

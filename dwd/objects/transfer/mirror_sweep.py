@@ -3,7 +3,7 @@
 Invariants:
 * What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
 * A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
-  it was judged, as far as the server can check that.
+  it was judged, as far as the server can check that. Many cannot, so no copy runs between judging and deleting.
 * Nothing is deleted while the source is empty or has lost most of its objects, since that is usually a mistake.
 """
 
@@ -103,25 +103,14 @@ class MirrorSweep(Sweep):
 
     async def sync_keys(self, keys: Collection[str], *, refills: bool) -> None:
         """Makes these keys equal in contents, headers and tags, or adds them to the backlog."""
-        pairs: list[Pair] = []
-
-        async def look_up(key: str) -> None:
-            try:
-                source = await self._source.find(key)
-                if source is not None or self._spec.deletes:
-                    pairs.append((source, await self._target.find(key)))
-            except DwError as error:
-                if is_outage(error):
-                    raise
-                await self._require_buckets_listable(key)
-                self._ledger.add_pending(key, Cause.FAILED, f"cannot look it up: {error.message}")
-
-        await self._window.run(sorted(keys), look_up)
+        pairs, absent = await self._look_up(keys, in_source=True)
         own = await self._select_own(pairs, refills=refills, are_listed=False)
         await self._announce_copies(own)
-        sent, _, failures = await self._copy_all([item for item in own if item.source is not None])
+        sent, _, failures = await self._copy_all(own)
         self._ledger.count_objects(len({item.key for item in own if item.target is None} & {one.key for one in sent}))
-        gone, deleted = [item for item in own if item.source is None], self.tally.deleted
+        pairs, returned = await self._look_up(absent if self._spec.deletes else (), in_source=False)
+        gone, deleted = await self._select_own(pairs, refills=False, are_listed=False), self.tally.deleted
+        failures += [FailedObject(key=key, why="it was written again meanwhile") for key in returned]
         if gone and await self._must_keep_last_copies():
             failures += self._hold_back(gone, "the source is empty")
         elif gone and self._ledger.has_lost_most(len(gone)):
@@ -133,6 +122,27 @@ class MirrorSweep(Sweep):
         for failure in failures:
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
         self._count_copies(sent)
+
+    async def _look_up(self, keys: Collection[str], *, in_source: bool) -> tuple[list[Pair], list[str]]:
+        """Returns the objects of the keys that the source has, or else of those that it lacks, and the other keys."""
+        pairs: list[Pair] = []
+        others: list[str] = []
+
+        async def look_up(key: str) -> None:
+            try:
+                source = await self._source.find(key)
+                if (source is not None) == in_source:
+                    pairs.append((source, await self._target.find(key)))
+                else:
+                    others.append(key)
+            except DwError as error:
+                if is_outage(error):
+                    raise
+                await self._require_buckets_listable(key)
+                self._ledger.add_pending(key, Cause.FAILED, f"cannot look it up: {error.message}")
+
+        await self._window.run(sorted(keys), look_up)
+        return pairs, others
 
     async def _select_own(self, pairs: Sequence[Pair], *, refills: bool, are_listed: bool = True) -> list[Mismatch]:
         """Returns the differences that the mirror may remove, and holds the others back."""

@@ -86,11 +86,16 @@ class Mirror:
         if not self.findings.foreign:
             return ""
         job, count = job_name(self.job.job), counted(self.findings.foreign, "object", commas=True)
-        keep = f"dwctl bucket resolve {job} --keep target" if self.spec.outward else f"dwctl job cancel {job}"
+        keep = f"To keep the changes, run `dwctl job cancel {job}`"
+        if self.spec.outward:
+            keep = (
+                f"To keep what they wrote, run `dwctl bucket resolve {job} --keep target`; "
+                "what they deleted is then copied again, unless you delete it in the source"
+            )
         return (
             f"a decision: others changed {count} in the target, such as "
             f"{', '.join(map(repr, self.findings.foreign_keys))}. List them with `dwctl bucket compare {job}`. "
-            f"To keep the changes, run `{keep}`. To overwrite them, run `dwctl bucket resolve {job} --keep source`."
+            f"{keep}. To overwrite the changes, run `dwctl bucket resolve {job} --keep source`."
         )
 
 

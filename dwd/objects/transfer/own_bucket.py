@@ -244,7 +244,7 @@ def to_remote_object(info: ObjectInfo) -> RemoteObject:
         headers=info.headers,
         checksum=full_checksum,
         is_encrypted=info.encryption.mode is not EncryptionMode.NONE,
-        has_client_tags=info.has_client_tags,
+        tag_history=info.tag_history,
     )
 
 

@@ -24,7 +24,7 @@ from dwd.meta.core.shard.read_objects import IMPORTED_VERSIONS_MAX
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.context import object_info
-from dwd.objects.core.edits import has_client_tags
+from dwd.objects.core.edits import read_tag_history
 from dwd.objects.core.headers import decode_if_extended, decode_import_origin
 from dwd.objects.encryption import EncryptionMode
 from dwd.objects.s3client.core.answers import ListedVersion
@@ -266,7 +266,7 @@ class VersionSweep(Sweep):
         lock, own_tags = source.headers.lock or UNLOCKED, decode_if_extended(row.headers).tags
         tags = await confirm_tags(bucket, source, own_tags)
         has_other_tags = tags != own_tags
-        keeps_tags = self._options.in_use or (not self._replaces_newer and has_client_tags(row.headers))
+        keeps_tags = self._options.in_use or (not self._replaces_newer and read_tag_history(row.headers).client_ms > 0)
         if has_other_tags and not keeps_tags:
             await self._own.set_tags(row, tags)
         retention = replace(lock, hold=False)

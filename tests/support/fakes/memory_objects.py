@@ -19,6 +19,7 @@ from dwd.base.replication import Rule
 from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
 from dwd.objects.access.ownership import Ownership
+from dwd.objects.core.edits import TagHistory
 from dwd.objects.core.encryption_options import (
     ENCRYPTION_OPTIONS,
     EncryptionOptions,
@@ -313,7 +314,10 @@ class MemoryObjects:
 
     async def describe(self, caller: Caller, bucket: str, key: str, change: Any, **_: Any) -> ObjectInfo:
         stored = self._object(caller, bucket, key)
-        info = replace(stored.info, headers=change(stored.info.headers))
+        info, now_ms = replace(stored.info, headers=change(stored.info.headers)), self._clock.unix_ms()
+        if info.headers.tags != stored.info.headers.tags:
+            earlier = (*info.tag_history.earlier, (now_ms, stored.info.headers.tags))
+            info = replace(info, tag_history=TagHistory(now_ms if caller.user else 0, earlier))
         self._bucket(caller, bucket).objects[key] = replace(stored, info=info)
         return info
 

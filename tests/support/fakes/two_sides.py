@@ -59,6 +59,7 @@ class Odd(OwnBucket):
         return await super().open(key, etag=etag, wanted=wanted)
 
     def _shown(self, one: RemoteObject) -> RemoteObject:
+        one = replace(one, tag_history=None)
         if not self.opaque:
             return one
         etag = hashlib.md5(one.etag.encode(), usedforsecurity=False).hexdigest()

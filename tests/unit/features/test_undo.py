@@ -808,6 +808,19 @@ async def test_edits_of_tags_and_acls_are_reverted(plain, monkeypatch, is_versio
     assert not any(decode_headers(row.headers).access for row in await list_rows(plain))
 
 
+async def test_history_of_tags_shows_a_mirror_that_an_undo_changed_them(plain):
+    await write(plain, OWNER, a=b"1")
+    await edit(plain, OWNER, "a", tags={"by": "owner"})
+    since = await now()
+    await edit(plain, THIEF, "a", tags={"by": "thief"})
+    history = (await plain.objects.head(OWNER, "photos", "a", deadline=soon())).tag_history
+    assert [tags for _, tags in history.earlier] == [{}, {"by": "owner"}]
+    assert history.client_ms == history.earlier[-1][0]
+    await undo(plain, since, access_key="leaked")
+    history = (await plain.objects.head(OWNER, "photos", "a", deadline=soon())).tag_history
+    assert [tags for _, tags in history.earlier] == [{}, None]
+
+
 async def test_undo_fails_if_a_flood_of_edits_has_pushed_out_the_earlier_tags(plain):
     await write(plain, OWNER, a=b"1")
     since = await now()

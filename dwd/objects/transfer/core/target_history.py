@@ -6,6 +6,8 @@ from a copy is not, although it may have inherited the metadata.
 
 An object without a valid mark is foreign, unless the target already held it when the mirror was started.
 
+An edit of a copy's tags or headers can leave the mark intact. It is foreign if no change of the source explains it.
+
 Invariant: a time of the target's clock is compared only with other times of that clock, or with a margin of
 CLOCK_SKEW_MS_MAX.
 """
@@ -19,7 +21,7 @@ from dataclasses import field, replace
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.objects.s3client.ports import RemoteObject
-from dwd.objects.transfer.core.comparison import MARK, add_user_metadata, read_source_etag
+from dwd.objects.transfer.core.comparison import MARK, add_user_metadata, has_same_headers, read_source_etag
 from dwd.objects.transfer.core.differences import DifferenceKind
 from dwd.objects.values import ObjectHeaders
 
@@ -52,6 +54,8 @@ class TargetHistory:
     """The target's time after which they cannot have, or 0. A later unmarked copy is that of another transfer."""
     is_restored: bool = False
     """Whether the history comes from a backup, and every check since has found foreign writes."""
+    has_compared_metadata: bool = False
+    """Whether a check has made all headers and tags equal, so that later differences are edits."""
     deletes: bool = False
     resumed_ms: int = 0
     resumed_until_ms: int = 0
@@ -71,8 +75,9 @@ class TargetHistory:
         return replace(self, is_restored=False, resumed_ms=0, resumed_until_ms=0)
 
     def needs_lookup(self, target: RemoteObject) -> bool:
-        """Returns whether the target's listing entry could be that of a foreign write."""
-        return self.is_protected(target) or self.is_restored or target.modified_unix_ms > self.accepted_ms
+        """Returns whether the target's object could be that of a foreign write."""
+        written_ms = max(target.modified_unix_ms, target.client_tags_ms)
+        return self.is_protected(target) or self.is_restored or written_ms > self.accepted_ms
 
     def is_protected(self, target: RemoteObject) -> bool:
         return self.protected_from_ms <= target.modified_unix_ms <= self.protected_until_ms
@@ -94,11 +99,31 @@ class TargetHistory:
             is_foreign = source is not None and copied_ms > source.modified_unix_ms
         else:
             is_foreign = copied_ms > (self.resumed_until_ms if is_earlier else self.copied_until_ms)
-        if not is_foreign:
+        if not is_foreign and target.client_tags_ms <= self.accepted_ms:
             return None
         if source is None:
             return DifferenceKind.CREATED_THERE
-        is_changed_here = self._is_changed_here(source, target, copied_ms)
+        is_changed_here = self._is_changed_here(source, target, copied_ms if is_foreign else None)
+        return DifferenceKind.CHANGED_BOTH if is_changed_here else DifferenceKind.OVERWRITTEN_THERE
+
+    def judge_edit(self, source: RemoteObject, copy: RemoteObject) -> DifferenceKind | None:
+        """Returns the kind of foreign edit, or None if the mirror may replace the copy's headers and tags.
+
+        The objects have equal contents, the metadata of HEAD responses, and other headers or tags.
+        """
+        settled_ms = self.in_step_ms - CLOCK_SKEW_MS_MAX  # a change from another region arrives after its time
+        if not (self.has_compared_metadata and _is_same_write(source, copy, settled_ms)):
+            return None
+        if has_same_headers(source.headers, copy.headers):
+            if source.tag_history is None:  # the copy is in this cluster, where `judge_write` sees who edited it
+                return None
+            recent = [tags for until_ms, tags in source.tag_history.earlier if until_ms >= settled_ms]
+            is_unfinished = not (copy.headers.tags or self.was_copied(source))  # some servers get tags afterward
+            if is_unfinished or None in recent or copy.headers.tags in recent:
+                return None
+        elif _only_lacks_headers(source.headers, copy.headers):  # some servers do not store all standard headers
+            return None
+        is_changed_here = source.client_tags_ms > max(0, self.in_step_ms - COMMIT_MS_MAX)
         return DifferenceKind.CHANGED_BOTH if is_changed_here else DifferenceKind.OVERWRITTEN_THERE
 
     def was_copied(self, source: RemoteObject) -> bool:
@@ -125,6 +150,18 @@ def read_mark(target: RemoteObject) -> int | None:
     copied_ms, _, checksum = target.headers.user.get(MARK, "").partition("-")
     etag = read_source_etag(target)
     return parse_number(copied_ms) if etag and checksum == _compute_checksum(target, etag) else None
+
+
+def _is_same_write(source: RemoteObject, copy: RemoteObject, settled_ms: int) -> bool:
+    """Returns whether the source has not been written again since it agreed with the copy."""
+    copied_ms, brought_back_ms = read_mark(copy) or 0, read_mark(source)
+    if brought_back_ms is not None and brought_back_ms // 1_000 <= copy.modified_unix_ms // 1_000:
+        return True
+    return copied_ms == source.modified_unix_ms or copied_ms < source.modified_unix_ms < settled_ms
+
+
+def _only_lacks_headers(source: ObjectHeaders, copy: ObjectHeaders) -> bool:
+    return has_same_headers(source, replace(copy, system={**source.system, **copy.system}))
 
 
 def _compute_checksum(entry: RemoteObject, etag: str) -> str:
