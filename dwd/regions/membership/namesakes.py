@@ -22,7 +22,9 @@ from dwd.meta.core.control.iam.entities import (
     is_ldap_user,
 )
 from dwd.meta.core.control.rows import Standing, UserRow
+from dwd.meta.replicated.records import DEFAULT
 from dwd.meta.view import ControlView
+from dwd.objects.iam.directory import DIRECTORY
 from dwd.objects.iam.generations import (
     NO_GENERATION,
     build_merge_edit,
@@ -37,6 +39,7 @@ NAMES_SHOWN_MAX = 50
 _USERS_A_STEP = 200
 _DIGEST_DIGITS = 32
 _USER, _KEY, _DELETED = "user/", "key/", "deleted/"
+_DIRECTORY = "ldap/directory"
 _ADMINISTRATOR = "administrator"
 """The meaning of every administrator and their keys, which have access to all regions after a join anyway."""
 _DEFINING_ATTRIBUTES = {
@@ -77,10 +80,15 @@ def list_iam_names(view: ControlView) -> Work[list[IamName]]:
     for kind, defining in _DEFINING_ATTRIBUTES.items():
         for name in view.iam_names(kind):
             values = [view.iam_attributes(kind, name).get(attribute, "") for attribute in defining]
-            meaning = hashlib.sha256(ascii(values).encode()).hexdigest()[:_DIGEST_DIGITS] if values else ""
-            names.append(IamName(name=f"{kind.label}/{name}", meaning=meaning))
+            names.append(IamName(name=f"{kind.label}/{name}", meaning=_hash_meaning(values) if values else ""))
             yield
+    if directory := DIRECTORY.find(view, DEFAULT):
+        names.append(IamName(name=_DIRECTORY, meaning=_hash_meaning([directory.settings])))
     return names
+
+
+def _hash_meaning(values: list[str]) -> str:
+    return hashlib.sha256(ascii(values).encode()).hexdigest()[:_DIGEST_DIGITS]
 
 
 def _list_limits(view: ControlView, user: UserRow) -> tuple[str, ...]:

@@ -31,6 +31,7 @@ from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccoun
 from dwd.meta.core.control.settings.commands import SettingEdit
 from dwd.meta.core.versions import NEWEST
 from dwd.objects.access.facts import RequestFacts
+from dwd.objects.iam.directory import store_directory
 from dwd.objects.iam.generations import list_generations
 from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
@@ -40,7 +41,7 @@ from dwd.regions.membership import enrolment as enrolment_module
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.enrolment import Application, Enrolment
 from dwd.regions.membership.messages import Acceptance, IamName
-from dwd.regions.membership.namesakes import is_empty, list_iam_names
+from dwd.regions.membership.namesakes import is_empty, list_iam_names, plan_merges
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
@@ -351,6 +352,18 @@ async def test_join_keeps_the_keys_and_administrators_of_the_inviting_region(reg
     with pytest.raises(SafetyRefused, match="have key/app, user/root, and"):
         await enrolment.admit("token", application)
     assert (await enrolment.admit("token", replace(application, merged=("*",)))).taken_keys == ("admin", "app")
+
+
+async def test_join_refuses_to_replace_the_directory_of_the_inviting_region(regions) -> None:
+    async def list_names_with_directory(site, settings):
+        await store_directory(site.node.meta, site.context.clock, site.context.keyring(), settings, "password")
+        return run_to_completion(list_iam_names(site.node.meta.view))
+
+    _, eu, _ = regions
+    own, joining = [await list_names_with_directory(eu, settings) for settings in ("ours", "theirs")]
+    assert plan_merges(own, own, ("user/*", "key/*")) == []
+    with pytest.raises(SafetyRefused, match="both clusters have ldap/directory,"):
+        plan_merges(own, joining, ("user/*", "key/*"))
 
 
 async def test_users_are_merged_only_after_the_vote_and_also_on_a_retry(regions, monkeypatch) -> None:
