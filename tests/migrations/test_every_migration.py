@@ -35,6 +35,7 @@ RELEASED = {
     3: "a9e9117d31a2f2544c80ee8490f1a8d2f89f523b7d127cfd952dd218fefe8b02",
     4: "1c80f836e9f4f2b6eadf2de6be58b2cafa28f6cbf0ceb445d33d2a0c832e20e7",
     5: "bf88e0df26c1d54896376e953388c1726590f0fa9f2ee90dfb69d24405c6c90c",
+    6: "67c8a593acf69cfee65c6a455f9ec6f745d408fb548e4c4a3796bf93d8de8f1a",
 }
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40
@@ -212,5 +213,6 @@ def test_forward_of_shards_cannot_fail_on_their_rows() -> None:
     for migration in (one for one in MIGRATIONS if Scope.SHARD in one.scopes):
         created = re.findall(r"CREATE TABLE (\w+)", " ".join(migration.forward))
         allowed = rf"\s*CREATE (TABLE \w+ \(|TRIGGER |INDEX \w+ ON ({'|'.join(created)}) )"
+        allowed += r"|ALTER TABLE \w+ ADD COLUMN \w+ INTEGER$"  # every row gets NULL, and nothing constrains it
         assert all(re.match(allowed, one) for one in migration.forward)
         assert set(re.findall(r"(?:FROM|JOIN) (\w+)", migration.holds)) <= {*created, "sqlite_schema"}

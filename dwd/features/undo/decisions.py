@@ -175,6 +175,8 @@ class KeyHistory:
         """Whether a change after the target is undone."""
         self._undone_null: Stamp | None = None
         """When the oldest undone null version was written. That may have destroyed an earlier one."""
+        self._is_thinned = False
+        """Whether the trash has dropped the state before that version, and no older one lasted until the start."""
         self._nulls = _Nulls.OPEN
         self._null_write: _Removal | None = None
         """The oldest write of a null version so far, which has replaced any null version before it."""
@@ -257,6 +259,8 @@ class KeyHistory:
             return
         if removal := version.removal:
             self._note_change(removal.stamp, removal.by)
+            if version.is_null and removal.stamp >= self._selection.spec.since:
+                self._is_thinned = False
         is_selected = self._note_change(stamp, writer)
         if not is_selected:
             self._collect_missing(version)
@@ -322,7 +326,8 @@ class KeyHistory:
         if self._selection.selects(stamp, writer):
             self._target, self._undoes = None, True
             if version.is_null:
-                self._undone_null = stamp
+                self._undone_null, record = stamp, version.record
+                self._is_thinned = isinstance(record, TrashEntry) and record.thinned >= self._selection.spec.since
             return
         self._target = self._target or self._without_edits(version)
         if writer.user == UNDO_USER:
@@ -391,6 +396,8 @@ class KeyHistory:
     def _is_lost(self, *, has_backup: bool) -> bool:
         """Returns whether a change may have destroyed an object that is in no record."""
         selection, deletion = self._selection, self._deletion
+        if self._is_thinned:
+            return True
         if self._target or self._nulls is not _Nulls.OPEN:
             return self._nulls is _Nulls.LOST
         if deletion and not selection.is_recorded(deletion):

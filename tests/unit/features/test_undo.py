@@ -1027,3 +1027,51 @@ async def test_undo_with_a_backup_notices_that_the_trash_gives_way(plain, tmp_pa
     assert await read_all(plain) == {"a": b"good" if is_continuous else b"old"}
     await undo(plain, since, access_key="leaked", check="true", fails="" if is_continuous else INCOMPLETE)
     assert ("may have replaced" in job.result) != is_continuous
+
+
+async def rewrite_and_thin(site, bodies, surplus):
+    """Writes the bodies to the key `a`. The last write drops the states with the indexes in `surplus`."""
+    for body in bodies[:-1]:
+        await write(site, OWNER, a=body)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("dwd.meta.core.shard.trash.thinning.is_due", lambda _: True)
+        patch.setattr("dwd.meta.core.shard.trash.thinning.choose_surplus", lambda _: surplus)
+        await write(site, OWNER, a=bodies[-1])
+
+
+@pytest.mark.parametrize("earlier", ["evicted", "deleted"])
+async def test_key_whose_state_was_thinned_is_not_taken_for_a_new_one(plain, earlier):
+    for body in (b"old", None, b"good") if earlier == "deleted" else (b"old", b"good"):
+        await write(plain, OWNER, a=body)
+    since = await now()
+    for _ in range(2):  # the second round drops the entry that told of the first
+        await rewrite_and_thin(plain, [b"bad"] * 5, [1])
+    if earlier == "evicted":
+        (group,) = plain.meta.holders("photos")
+        await plain.meta.shard(group, DropTrash(bucket="photos", limit=1), deadline=soon())
+    for check in ("false", "true"):
+        assert "cannot be recovered, left alone: 1" in (await undo(plain, since, check=check, fails=INCOMPLETE)).error
+    assert await read_all(plain) == {"a": b"bad"}
+
+
+@pytest.mark.parametrize("before", [(), (b"good",), (b"old", None)])
+async def test_thinned_states_do_not_hinder_an_undo_that_needs_none_of_them(plain, before):
+    for body in before:
+        await write(plain, OWNER, a=body)
+    wanted, since = await read_all(plain), await now()
+    await write(plain, OWNER, new=b"bad")
+    await rewrite_and_thin(plain, [b"bad"] * 9, [2, 4])
+    await undo(plain, since)
+    assert await read_all(plain) == wanted
+
+
+async def test_thinning_an_older_state_does_not_hide_the_loss_of_a_later_one(plain):
+    for body in (b"oldest", b"old", b"good"):
+        await write(plain, OWNER, a=body)
+    since = await now()
+    await rewrite_and_thin(plain, [b"bad"] * 5, [2])
+    await rewrite_and_thin(plain, [b"bad"], [1])
+    (group,) = plain.meta.holders("photos")
+    await plain.meta.shard(group, DropTrash(bucket="photos", limit=1), deadline=soon())
+    await undo(plain, since, fails=INCOMPLETE)
+    assert await read_all(plain) == {"a": b"bad"}

@@ -23,4 +23,5 @@ MIGRATIONS = (
     iam.MIGRATION,
     trash.MIGRATION,
     usage.MIGRATION,
+    trash.THINNING_MIGRATION,
 )

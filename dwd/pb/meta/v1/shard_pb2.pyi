@@ -3864,11 +3864,13 @@ class TrashEntry(_message.Message):
     USER_FIELD_NUMBER: _builtins.int
     ACCESS_KEY_FIELD_NUMBER: _builtins.int
     RESTORED_FIELD_NUMBER: _builtins.int
+    THINNED_FIELD_NUMBER: _builtins.int
     removed: _builtins.int
     cause: _builtins.int
     user: _builtins.str
     access_key: _builtins.str
     restored: _builtins.bool
+    thinned: _builtins.int
     @_builtins.property
     def object(self) -> Global___ObjectRow: ...
     def __init__(
@@ -3880,10 +3882,11 @@ class TrashEntry(_message.Message):
         user: _builtins.str = ...,
         access_key: _builtins.str = ...,
         restored: _builtins.bool = ...,
+        thinned: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "cause", b"cause", "object", b"object", "removed", b"removed", "restored", b"restored", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "cause", b"cause", "object", b"object", "removed", b"removed", "restored", b"restored", "thinned", b"thinned", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

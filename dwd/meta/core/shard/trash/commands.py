@@ -44,6 +44,8 @@ class TrashEntry:
     access_key: str
     restored: bool
     """Whether it has been restored. It stays until it expires, as a part of the key's history."""
+    thinned: int = 0
+    """The time of removal of the key's previous state, if that was dropped as surplus."""
 
     @property
     def id(self) -> TrashId:

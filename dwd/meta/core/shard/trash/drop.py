@@ -29,6 +29,7 @@ AND key >= ? AND key < ? ORDER BY removed, key, stamp LIMIT ?
 """
 _ONE = f"SELECT {_COLUMNS} FROM trash WHERE {schema.ONE} AND removed <= ?"
 _STATES = f"SELECT {_COLUMNS} FROM (SELECT * {schema.NEWEST_OF_KEY}) WHERE is_null"
+_MARK_THINNED = f"UPDATE trash SET thinned = ? WHERE {schema.ONE} AND thinned IS NULL"  # any other is later
 _OLDEST_BUCKETS = """
 SELECT bucket, created FROM trash_totals AS total WHERE ?1 IN (0, created) ORDER BY (
     SELECT removed FROM trash INDEXED BY trash_removed WHERE bucket = total.bucket AND created = total.created AND {own}
@@ -53,6 +54,10 @@ class _Entry(NamedTuple):
     user: str
     access_key: str
 
+    @property
+    def primary_key(self) -> tuple[str, bytes, int, int, int]:
+        return self.bucket, self.key, self.created, self.stamp, self.removed
+
 
 def drop_trash(shard: Shard, command: DropTrash, at: At) -> Receipt:
     count = freed = work = 0
@@ -67,12 +72,18 @@ def drop_trash(shard: Shard, command: DropTrash, at: At) -> Receipt:
 
 
 def thin_crowded_keys(shard: Shard, at: At) -> None:
-    """Drops the surplus states of the keys that the current command has rewritten."""
+    """Drops the surplus states of the keys that the current command has rewritten.
+
+    The next state records the loss. A gap in the whole bucket would let one busy key spoil every undo.
+    """
     for bucket, key in shard.trash.crowded:
         rows = shard.tx.rows(_STATES, (bucket, key, shard.trash.created))
         states = sorted(map(_Entry._make, rows), key=attrgetter("removed", "stamp"))
-        for index in thinning.choose_surplus([(state.removed, (state.user, state.access_key)) for state in states]):
+        surplus = thinning.choose_surplus([(state.removed, (state.user, state.access_key)) for state in states])
+        for index in surplus:
             _drop_entry(shard, states[index], at)
+            if index + 1 not in surplus and schema.records_thinning(shard.tx):
+                shard.tx.run(_MARK_THINNED, (states[index].removed, *states[index + 1].primary_key))
     shard.trash.crowded.clear()
 
 
@@ -106,8 +117,7 @@ def _iter_oldest(shard: Shard, command: DropTrash) -> Iterator[_Entry]:
 
 
 def _drop_entry(shard: Shard, entry: _Entry, at: At) -> None:
-    primary_key = (entry.bucket, entry.key, entry.created, entry.stamp, entry.removed)
-    shard.tx.run(f"DELETE FROM trash WHERE {schema.ONE}", primary_key)
+    shard.tx.run(f"DELETE FROM trash WHERE {schema.ONE}", entry.primary_key)
     shard.trash.add_totals(entry.bucket, entry.created, -1, -entry.size, -entry.block_bytes, -entry.meta_bytes)
     if entry.shared is None:  # no read has begun since the removal, so garbage collection need not wait again
         at = At(index=at.index, stamp=entry.removed)

@@ -32,7 +32,12 @@ _OF_VERSIONS = (
     f"SELECT iif(is_null, {_STATES}, 0), stamp, {_CONTENT}, is_null, marker, lock_mode, lock_until, held"
     " FROM versions WHERE bucket = ?1 AND key = ?2 AND stamp = ?4"
 )
-_INSERT = f"INSERT OR IGNORE INTO trash VALUES ({placeholders(28)})"
+_INSERT = f"""
+INSERT OR IGNORE INTO trash (
+    bucket, key, created, removed, cause, user, access_key, restored, shared, block_bytes, meta_bytes,
+    stamp, {_CONTENT}, is_null, marker, lock_mode, lock_until, held
+) VALUES ({placeholders(28)})
+"""
 _DELETIONS = (DeleteObject, DeleteSeen, DeleteVersion, DeleteVersions)
 
 

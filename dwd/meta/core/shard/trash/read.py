@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import LiteralString
 
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.units import KIB
@@ -29,7 +30,7 @@ from dwd.meta.core.tx import Reader, Row
 SCANNED_MAX = 20_000
 PAGE_BYTES = 512 * KIB
 _START = TrashCursor(key="", entry=TrashId(modified=END_OF_TIME, removed=END_OF_TIME))
-_COLUMNS = f"{objects.VERSION_COLUMNS}, removed, cause, user, access_key, restored"
+_COLUMNS = f"{objects.VERSION_COLUMNS}, removed, cause, user, access_key, restored, {{thinned}}"
 _REST_OF_KEY = f"""
 SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND created = ?2 AND key = ?6 AND ?6 >= ?3 AND ?6 < ?4
 AND stamp <= ?7 AND (stamp < ?7 OR removed < ?8) ORDER BY stamp DESC, removed DESC
@@ -85,15 +86,17 @@ def _iter_rows(reader: Reader, query: ListTrash) -> Iterator[Row]:
     first, after = max(first, query.after_key.encode() + b"\0"), query.after or _START
     key = after.key.encode()
     values = (query.bucket, query.created, first, end, query.since, key, after.entry.modified, after.entry.removed)
+    thinned: LiteralString = "thinned" if schema.records_thinning(reader) else "NULL"
     if query.by_time:
-        yield from reader.rows(_BY_TIME, values)
+        yield from reader.rows(_BY_TIME.format(thinned=thinned), values)
     else:
-        yield from reader.rows(_REST_OF_KEY, values)
-        yield from reader.rows(_LATER_KEYS, (query.bucket, query.created, max(first, key + b"\0"), end, query.since))
+        yield from reader.rows(_REST_OF_KEY.format(thinned=thinned), values)
+        later = (query.bucket, query.created, max(first, key + b"\0"), end, query.since)
+        yield from reader.rows(_LATER_KEYS.format(thinned=thinned), later)
 
 
 def _decode_entry(row: Row) -> TrashEntry:
-    *_, removed, cause, user, access_key, restored, _ = row
+    *_, removed, cause, user, access_key, restored, thinned, _ = row
     return TrashEntry(
         object=objects.decode_version_row(row),
         removed=removed,
@@ -101,6 +104,7 @@ def _decode_entry(row: Row) -> TrashEntry:
         user=user,
         access_key=access_key,
         restored=bool(restored),
+        thinned=thinned or 0,
     )
 
 

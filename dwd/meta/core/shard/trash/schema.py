@@ -1,4 +1,4 @@
-"""Defines the tables of the trash, and the migration that creates them."""
+"""Defines the tables of the trash, and the migrations that create them."""
 
 from __future__ import annotations
 
@@ -97,6 +97,19 @@ MIGRATION = Migration(
     holds="NOT EXISTS (SELECT 1 FROM trash)",
     backward=(*_RELEASE_DATA, *(f"DROP TABLE {table}" for table in TABLES)),
 )
+THINNING_MIGRATION = Migration(
+    number=6,
+    name="thinned-states",
+    version=gates.THINNED_STATES,
+    scopes=(Scope.SHARD,),
+    forward=("ALTER TABLE trash ADD COLUMN thinned INTEGER",),  # see TrashEntry.thinned
+    rewrites=("trash",),
+    backward=("ALTER TABLE trash DROP COLUMN thinned",),
+)
+
+
+def records_thinning(reader: Reader) -> bool:
+    return has_version(reader, gates.THINNED_STATES)
 
 
 def is_supported(reader: Reader) -> bool:
