@@ -10,7 +10,7 @@ from itertools import groupby
 
 from dwd.base.crdt.clock import SKEW_MS_MAX, dot_at
 from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
-from dwd.base.ids import JobId, RegionId, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import JobId, RegionId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted
 from dwd.base.versions import LATEST
@@ -18,10 +18,12 @@ from dwd.base.writers import Writer, add_writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import Precondition, Reversion, RevertKeys
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.trash.client import Trash
+from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.context import Context, lock_for
 from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
 from dwd.objects.expiration import is_expiring
-from dwd.objects.restore_plan import Outcome, Step
+from dwd.objects.restore_plan import PAUSE_MS, Outcome, Scope, Step
 from dwd.objects.trash import IF_ABSENT, restore_entry
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -35,12 +37,17 @@ class Result:
     counts: dict[str, int] = field(default_factory=dict)
     expiring: int = 0
     """How many of the returning versions a lifecycle rule may expire again within a day."""
+    first_removed_ms: int = 0
+    """The earliest removal of the versions that are back, or 0."""
 
     def add(self, outcome: Outcome, count: int = 1) -> None:
         self.counts[outcome.name] = self.count(outcome) + count
 
     def add_step(self, context: Context, step: Step, outcome: Outcome) -> None:
         self.add(outcome)
+        if outcome in {Outcome.RESTORED, Outcome.NONCURRENT, Outcome.RESTORED_BEFORE}:
+            removed_ms = stamp_ms(step.removed)
+            self.first_removed_ms = min(removed_ms, self.first_removed_ms or removed_ms)
         if outcome in {Outcome.RESTORED, Outcome.NONCURRENT}:
             now_ms = context.clock.unix_ms()
             written_ms = now_ms if step.as_latest else stamp_ms(step.row.modified)
@@ -60,6 +67,22 @@ class Result:
 def describe_expiry(count: int) -> str:
     versions = counted(count, "restored version", commas=True)
     return f"a lifecycle rule may expire {versions} again within a day, unless it is changed"
+
+
+async def find_loss(context: Context, scope: Scope, result: Result) -> Stamp | None:
+    """Returns the time of the last removal that the trash lacks, if a finished restore may have needed it.
+
+    Without `since`, a loss counts if it borders on what has returned, and the entry had not expired. A single key then
+    needs only the entry that it found.
+    """
+    trash, since = Trash(context.meta, context.clock), scope.since
+    if scope.entry or not (since or (result.first_removed_ms and not scope.exact)):
+        return None
+    if not since:
+        expired_ms = context.clock.unix_ms() - int(1000 * (trash.seconds(scope.bucket) or TRASH_PERIOD.default))
+        since = stamp_from_unix_ms(max(result.first_removed_ms - PAUSE_MS, expired_ms + 1))
+    last_loss = (await trash.read_reach(scope.bucket, scope.created)).last_loss
+    return last_loss if last_loss >= max(since, scope.created) else None
 
 
 async def run_steps(

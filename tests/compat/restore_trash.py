@@ -22,7 +22,8 @@ def restore_trash(release: str, root: Path) -> None:
     s3 = first.client(facts["key"])
     with running(regions, expired=True):
         for bucket, more in ((GIVEN, {"gift", "restored"}), (DROPPED, {"restored", "purged"})):
-            first.dwctl("trash", "restore", bucket, "--yes").good()
+            accepts_purge = ("--force",) if bucket == GIVEN else ()
+            first.dwctl("trash", "restore", bucket, "--yes", *accepts_purge).good()
             assert {one["Key"] for one in s3.list_objects_v2(Bucket=bucket)["Contents"]} == TRASHED.keys() | more
             for key, size in TRASHED.items():
                 expected = b"new" if key == "overwritten" else contents.body(key, size)

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.jobs import JobFlags, prepare_job_arguments, run_job
+from dwctl.jobs import ForcibleJobFlags, JobFlags, prepare_job_arguments, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
@@ -57,7 +57,7 @@ def restore(
     entry: Entry = None,
     bucket_id: BucketId = None,
     replace: Annotated[bool, typer.Option("--replace", help="Also restore keys that have an object now.")] = False,
-    flags: JobFlags,
+    flags: ForcibleJobFlags,
 ) -> None:
     """Restore a key, a prefix or a whole bucket from the trash."""
     arguments = _build_arguments(key, bucket=bucket, prefix=prefix, since=since, entry=entry, bucket_id=bucket_id)

@@ -1,6 +1,7 @@
 """The job trash.restore, which carries out `dwd.objects.restore_plan` for what was removed before it began.
 
 Invariant: every selected entry is counted under exactly one outcome, and the job fails if one could not be restored.
+It also fails if the trash may have lost some before, unless it is forced.
 """
 
 from __future__ import annotations
@@ -24,13 +25,15 @@ from dwd.meta.trash.buckets import list_records
 from dwd.objects.attribution import identify_job
 from dwd.objects.context import Context, read_current_bucket
 from dwd.objects.restore_plan import Outcome, iter_pages, list_offers, preview
-from dwd.objects.restore_steps import Result, apply_step, run_steps
+from dwd.objects.restore_steps import Result, apply_step, find_loss, run_steps
 from dwd.objects.trash import restore_bucket
 from dwd.objects.trash_entries import format_cursor, parse_cursor
 
 RESTORE_USER = "dwd/trash"
 FAILURE_CHARACTERS_MAX = 200
 _OWN_ARGUMENTS = ("since", "replace")
+_FORCED = b" forced"
+"""Follows the bucket's creation time in a plan's details. Release 1.5 stored only that time."""
 _KEY_END = TrashId(modified=Stamp(0), removed=Stamp(0))
 
 
@@ -52,7 +55,7 @@ class RestoreKind:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         selection = Selection(self._context.meta, self._context.clock, arguments, allows=_OWN_ARGUMENTS)
         existing = "replace" if parse_flag(arguments, "replace") else "keep"
         lines = [f"restore the {selection}", f"{existing} objects that now exist under the same keys"]
@@ -79,14 +82,14 @@ class RestoreKind:
             estimates=tuple(estimates),
             total=len(steps) if is_whole else 0,
             unit="entries",
-            details=str(created).encode(),
+            details=str(created).encode() + (_FORCED if force else b""),
         )
 
     def locate_changes(self, arguments: Mapping[str, str]) -> tuple[str, str] | None:
         return (arguments["bucket"], arguments.get("prefix", "")) if parse_flag(arguments, "replace") else None
 
     async def run(self, job: RunningJob) -> None:
-        context, created = self._context, Stamp(int(job.plan.details))
+        context, created = self._context, Stamp(int(job.plan.details.removesuffix(_FORCED)))
         selection = Selection(context.meta, context.clock, job.arguments, allows=_OWN_ARGUMENTS)
         progress = (
             from_json(_Progress, job.cursor) if job.cursor else _Progress(through=await selection.read_shard_time(job))
@@ -117,7 +120,8 @@ class RestoreKind:
             progress.add(Outcome.GONE, dropped)
         if not progress.count():
             raise selection.build_no_match_error([created])
-        job.conclude(_summarize(progress))
+        last_loss = await find_loss(context, scope, progress)
+        job.conclude(_summarize(progress, last_loss, is_forced=job.plan.details.endswith(_FORCED)))
 
     async def verify(self, job: RunningJob) -> None:
         """Has nothing to check, because an entry counts as restored only once its shard has committed that."""
@@ -129,14 +133,21 @@ class RestoreKind:
         return self._context.clock.monotonic() + CALL_SECONDS
 
 
-def _summarize(progress: _Progress) -> str:
+def _summarize(progress: _Progress, last_loss: Stamp | None, *, is_forced: bool) -> str:
     """Returns the result. Raises if an entry is lost or was refused, or if existing objects kept all out."""
     if progress.count(Outcome.FAILED, Outcome.GONE):
         hint = "remove the cause and restore again, or use a backup with `dwctl undo`"
         raise Conflict("trash.incomplete", ": ".join(filter(None, (str(progress), progress.failure))), hint=hint)
+    summary = str(progress)
+    if last_loss:
+        when = format_instant(stamp_ms(last_loss))
+        summary += f"; the trash has lost entries of this bucket from that period, the last removed at {when}"
+    if last_loss and not is_forced:
+        hint = "use a backup with `dwctl undo`, or compare the bucket with your own records and pass --force"
+        raise Conflict("trash.incomplete", f"the restore may be incomplete: {summary}", hint=hint)
     if not progress.count(Outcome.RESTORED, Outcome.NONCURRENT, Outcome.RESTORED_BEFORE):
         raise Conflict("trash.key_exists", f"restored none of {progress}", hint="pass --replace to replace the objects")
-    return str(progress)
+    return summary
 
 
 def _build_name_error(name: str) -> AlreadyExists:

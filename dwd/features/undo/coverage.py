@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import Enum, auto
-from typing import NamedTuple
 
-from dwd.base.ids import GroupId, Stamp, stamp_ms
+from dwd.base.ids import stamp_ms
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
@@ -16,20 +15,16 @@ from dwd.features.undo.spec import KIND, UndoSpec
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.trash.commands import GetTrashTotals
 from dwd.meta.trash.buckets import list_deleted_buckets
-from dwd.meta.trash.client import Trash
+from dwd.meta.trash.client import Reach, Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.workers.upkeep import UpkeepOptions
 from dwd.objects.access.principals import ROLE
-from dwd.runtime.concurrency import map_concurrent
 
 TOMBSTONE_MS = int(UpkeepOptions().tombstone_hours * 3_600_000)
 JOBS_READ = 200
 _HIDDEN_LOSS = "the changes may have replaced or deleted uploads that no trash or backup has"
 """Later checks look for this text in the results of earlier undos, which may have removed the evidence."""
-_NO_BUCKET = "-"
-"""A name from which nothing is ever removed. Its trash is complete since the shard has had one."""
 
 
 class Keeping(Enum):
@@ -44,15 +39,6 @@ class Keeping(Enum):
     NOWHERE = auto()
     UNDECIDED = auto()
     """The bucket is `strong`, so the operator must choose between a trash and --overwrite."""
-
-
-class Reach(NamedTuple):
-    """How far back a bucket's trash is complete. Shards record this even while the trash is off."""
-
-    start: Stamp
-    """The time after which no removal is missing."""
-    last_loss: Stamp
-    """The time of the last removal that is known to be missing, or 0."""
 
 
 def choose_keeping(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Keeping:
@@ -71,18 +57,7 @@ def choose_keeping(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Keeping:
 
 
 async def read_reach(dr: DrContext, bucket: BucketRow) -> Reach:
-    async def read(group: GroupId) -> Reach:
-        began, start = [
-            (await dr.meta.read_group(group, GetTrashTotals(bucket=name), deadline=dr.deadline())).complete_since
-            for name in (_NO_BUCKET, bucket.name)
-        ]
-        last_loss = Stamp(start if start > began else 0)
-        return Reach(Stamp(start) if bucket.created < began else last_loss, last_loss)
-
-    shards = await dr.meta.retry_on_wrong_shard(
-        lambda: map_concurrent(dr.meta.holders(bucket.name), read), deadline=dr.deadline()
-    )
-    return Reach(max(shard.start for shard in shards), max(shard.last_loss for shard in shards))
+    return await Trash(dr.meta, dr.clock).read_reach(bucket.name, bucket.created)
 
 
 async def _list_undos(dr: DrContext, bucket: str) -> list[tuple[JobRow, dict[str, str]]]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import replace
+from typing import NamedTuple
 
 from dwd.base.clock import Clock
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.trash.commands import (
-    END_OF_TIME,
     DropTrash,
     GetTrashTotals,
     ListTrash,
@@ -21,6 +21,19 @@ from dwd.meta.core.shard.trash.commands import (
 )
 from dwd.meta.trash.buckets import DeletedBuckets, list_deleted_buckets
 from dwd.meta.trash.settings import trash_seconds
+from dwd.runtime.concurrency import map_concurrent
+
+_NO_BUCKET = "-"
+"""A name from which nothing is ever removed. Its trash is complete since the shard has had one."""
+
+
+class Reach(NamedTuple):
+    """How far back a bucket's trash is complete. Shards record this even while the trash is off."""
+
+    start: Stamp
+    """The time after which no removal is missing."""
+    last_loss: Stamp
+    """The time of the last removal that is known to be missing, or 0."""
 
 
 class Trash:
@@ -64,13 +77,20 @@ class Trash:
                 sums[name] = _add_totals(sums[name], total) if name in sums else total
         return [sums[name] for name in sorted(sums)]
 
-    async def complete_since(self, bucket: str) -> Stamp:
-        """Returns the time after which the trash lacks no removal. See `TrashTotals.complete_since`."""
-        query = GetTrashTotals(bucket=bucket)
-        answers = await self._ask_shards(
-            bucket, lambda group: self._meta.read_group(group, query, deadline=self._deadline())
+    async def read_reach(self, bucket: str, created: Stamp) -> Reach:
+        async def read(group: GroupId) -> Reach:
+            queries = (GetTrashTotals(bucket=name) for name in (_NO_BUCKET, bucket))
+            began, start = [
+                (await self._meta.read_group(group, query, deadline=self._deadline())).complete_since
+                for query in queries
+            ]
+            last_loss = Stamp(start if start > began else 0)
+            return Reach(Stamp(start) if created < began else last_loss, last_loss)
+
+        shards = await self._meta.retry_on_wrong_shard(
+            lambda: map_concurrent(self._meta.holders(bucket), read), deadline=self._deadline()
         )
-        return Stamp(max((answer.complete_since for answer in answers), default=END_OF_TIME))
+        return Reach(max(shard.start for shard in shards), max(shard.last_loss for shard in shards))
 
     async def purge(self, command: DropTrash) -> int:
         """Drops all matching entries, and the deleted buckets that have none left. Returns the number of entries."""

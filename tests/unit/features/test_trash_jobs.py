@@ -9,10 +9,11 @@ from unittest.mock import AsyncMock
 import pytest
 
 import dwd.node.features  # noqa: F401 - registers the settings
+from dwd.api.console.page import Arguments
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.user_site import trash as user_trash
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
@@ -23,6 +24,8 @@ from dwd.features.trash.api import TrashServicer
 from dwd.features.trash.purge_job import PurgeKind
 from dwd.features.trash.selection import Selection
 from dwd.meta.core.shard.queries import ListVersions
+from dwd.meta.core.shard.trash.commands import DropTrash
+from dwd.meta.trash.client import Trash
 from dwd.objects import restore_plan
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
@@ -219,7 +222,75 @@ async def restore_folder(store, monkeypatch, since, may_read=lambda _: True):
         services=SimpleNamespace(node=store.feature_context, objects=context),
         load_access=AsyncMock(return_value=SimpleNamespace(row=bucket)),
     )
-    await user_trash._restore_folder(view, {"since": since, "after": "", "restored": "", "expiring": ""})
+    form = Arguments(since=since)
+    while more := (await user_trash._restore_folder(view, form)).repeat_with:
+        form.update(more)
+
+
+async def delete_and_evict(store, *, is_same_accident):
+    """Deletes six keys, and drops the entries of the first two. Returns a time before the accident."""
+    for key in "abcdef":
+        await store.write(key, b"1")
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    for key in "abcdef":
+        if key == "c" and not is_same_accident:
+            await later()
+            since = format_instant(CLOCK.unix_ms())
+        await store.write(key, None)
+    for key in "ab":
+        await Trash(store.meta, CLOCK).purge(DropTrash(bucket="photos", prefix=key))
+    return since
+
+
+@pytest.mark.parametrize("has_since", [False, True])
+async def test_restore_returns_the_rest_and_fails_if_the_trash_lost_part_of_the_accident(store, monkeypatch, has_since):
+    since = await delete_and_evict(store, is_same_accident=True)
+    arguments = {"since": since} if has_since else {}
+    await store.run_job("restore", prefix="c", exact="true")
+    assert "3 restored" in await store.run_job("restore", fails="trash.incomplete", **arguments)
+    assert "".join(await store.read_all()) == "cdef"
+    plan = restore_job.RestoreKind.plan
+    monkeypatch.setattr(restore_job.RestoreKind, "plan", lambda kind, given, **_: plan(kind, given, force=True))
+    assert "the trash has lost entries" in await store.run_job("restore", **arguments)
+
+
+@pytest.mark.parametrize("has_since", [False, True])
+async def test_users_restore_fails_after_its_last_request_if_the_trash_lost_files(store, monkeypatch, has_since):
+    monkeypatch.setattr(user_trash, "REQUEST_SECONDS", -1)
+    since = await delete_and_evict(store, is_same_accident=True)
+    with pytest.raises(Conflict, match=r"Restored 4 files.*may be missing"):
+        await restore_folder(store, monkeypatch, since if has_since else "")
+    assert "".join(await store.read_all()) == "cdef"
+
+
+async def test_users_restore_remembers_a_file_that_was_lost_in_an_earlier_request(store, monkeypatch):
+    monkeypatch.setattr(user_trash, "REQUEST_SECONDS", -1)
+    monkeypatch.setattr(Trash, "read_reach", AsyncMock(return_value=SimpleNamespace(last_loss=0)))
+    for key in "abcdef":
+        await store.write(key, b"1", None)
+    run_steps = user_trash.run_steps
+
+    async def evict_first(*arguments):
+        await Trash(store.meta, CLOCK).purge(DropTrash(bucket="photos", prefix="a"))
+        return await run_steps(*arguments)
+
+    monkeypatch.setattr(user_trash, "run_steps", evict_first)
+    with pytest.raises(Conflict, match=r"Restored 5 files.*lost 1 file"):
+        await restore_folder(store, monkeypatch, "")
+
+
+@pytest.mark.parametrize("bound", ["since", "pause", "period"])
+async def test_restore_succeeds_if_the_trash_lost_only_older_entries(store, monkeypatch, bound):
+    since = await delete_and_evict(store, is_same_accident=False)
+    if bound == "pause":
+        monkeypatch.setattr("dwd.objects.restore_steps.PAUSE_MS", 0)
+    if bound == "period":
+        monkeypatch.setattr(Trash, "seconds", lambda *_: 0.001)
+        await later()
+    await store.run_job("restore", **({"since": since} if bound == "since" else {}))
+    await restore_folder(store, monkeypatch, since if bound == "since" else "")
+    assert "".join(await store.read_all()) == "cdef"
 
 
 @pytest.mark.parametrize("newer", [None, b"secret"])

@@ -239,7 +239,7 @@ async def test_eviction_takes_the_oldest_and_counts_shared_data_once(store):
     newest, middle, _ = await entries(store)
     receipt = await store.meta.shard(SHARD, DropTrash(bytes_max=1), deadline=store.site.soon())
     assert (receipt.count, receipt.size, receipt.more, await entries(store)) == (2, 200, True, [newest])
-    assert await trash(store).complete_since(BUCKET) == middle.removed
+    assert (await trash(store).read_reach(BUCKET, store.meta.view.bucket(BUCKET).created)).last_loss == middle.removed
     await restore(store, newest)
     assert (await trash(store).totals())[0].block_bytes == 0
 

@@ -40,7 +40,7 @@ from dwd.objects.core.names import KEY
 from dwd.objects.iam.generations import predates_user
 from dwd.objects.part_access import may_upload
 from dwd.objects.restore_plan import Outcome, Scope, Step, build_filter, iter_pages, list_offers, preview
-from dwd.objects.restore_steps import Result, apply_step, describe_expiry, run_steps
+from dwd.objects.restore_steps import Result, apply_step, describe_expiry, find_loss, run_steps
 from dwd.objects.trash_entries import format_cursor, parse_cursor
 
 PAGES_READ_MAX = 50
@@ -124,8 +124,7 @@ async def _restore_folder(view: UserView, form: Arguments) -> Done:
     since_ms = parse_time(form["since"], node.clock.unix_ms(), code="trash.arguments") if form["since"] else 0
     scope = Scope(bucket=view.bucket, created=access.row.created, prefix=prefix, since=stamp_from_unix_ms(since_ms))
     accepts = build_filter(partial(_is_offered, access, prefix))
-    result, last = Result(expiring=parse_number(form["expiring"]) or 0), ""
-    result.add(Outcome.RESTORED, parse_number(form["restored"]) or 0)
+    result, last = _decode_result(form), ""
     async with aclosing(iter_pages(node.meta, node.clock, scope, after)) as pages:
         async for page in pages:
             steps = list(filter(accepts, page.steps))
@@ -139,9 +138,22 @@ async def _restore_folder(view: UserView, form: Arguments) -> Done:
                 if not last:
                     raise Conflict("console.not_restored", "this folder is too large", hint="restore its subfolders")
                 restored = result.count(Outcome.RESTORED)
-                more = {"after": quote(last), "restored": str(restored), "expiring": str(result.expiring)}
+                more = {"after": quote(last), **_encode_result(result)}
                 return Done(message=f"Restored {counted(restored, 'file', commas=True)} so far.", repeat_with=more)
-    return _conclude(result)
+    return _conclude(result, has_gap=await find_loss(view.services.objects, scope, result) is not None)
+
+
+def _encode_result(result: Result) -> dict[str, str]:
+    counts = {outcome.name.lower(): str(result.count(outcome)) for outcome in Outcome}
+    return counts | {"expiring": str(result.expiring), "first_removed_ms": str(result.first_removed_ms)}
+
+
+def _decode_result(form: Arguments) -> Result:
+    return Result(
+        counts={outcome.name: parse_number(form[outcome.name.lower()]) or 0 for outcome in Outcome},
+        expiring=parse_number(form["expiring"]) or 0,
+        first_removed_ms=parse_number(form["first_removed_ms"]) or 0,
+    )
 
 
 async def _restore_file(view: UserView, form: Arguments, *, replaces: bool) -> Done:
@@ -181,8 +193,8 @@ async def _apply_step(view: UserView, access: BucketAccess, step: Step) -> Outco
         return await apply_step(view.services.objects, access.row, identify_writer(view.caller), step)
 
 
-def _conclude(result: Result) -> Done:
-    """Words the result. Raises Conflict if a file has left the trash meanwhile."""
+def _conclude(result: Result, *, has_gap: bool = False) -> Done:
+    """Words the result. Raises Conflict if a file has left the trash meanwhile, or may have left it before."""
     restored, kept = result.count(Outcome.RESTORED), result.count(Outcome.KEY_EXISTS)
     parts = [f"restored {counted(restored, 'file', commas=True)}"] if restored else []
     if versions := result.count(Outcome.NONCURRENT):
@@ -195,6 +207,9 @@ def _conclude(result: Result) -> Done:
     message = " ".join(map(format_sentence, parts))
     if gone := result.count(Outcome.GONE):
         raise Conflict("console.not_restored", f"{message} The trash has lost {counted(gone, 'file')} meanwhile")
+    if has_gap:
+        message += " The trash has lost files of this bucket from that time, so some may be missing"
+        raise Conflict("console.not_restored", message, hint="check the folder, and ask an operator about a backup")
     return Done(message=message)
 
 
