@@ -1,7 +1,8 @@
 """Watches the buckets' object counts on the control group's leader, and records those that lose most of them.
 
-Usage counters include old versions and delete markers. A versioned bucket is therefore counted by listing it, up to
-LISTED_MAX. A larger one is reported once fewer than half that many objects are left.
+Until an upgrade from 1.5 has migrated every row, usage counters take old versions and delete markers for objects. A
+versioned bucket is therefore counted by listing it, up to LISTED_MAX. A larger one is reported once fewer than half
+that many objects are left, and its counters only tell when the decline began.
 
 A follower that has a replica of every shard counts too, so that it can report a decline that it inherits as leader.
 """
@@ -12,6 +13,7 @@ from collections import Counter
 from dataclasses import replace
 
 from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.base import gates
 from dwd.base.ids import CONTROL_GROUP, stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import format_instant
@@ -56,6 +58,8 @@ class EmptiedBucketWorker:
         self._survey = get_survey(context)
         self._records = Records(KIND, Emptying, meta=context.meta, clock=context.clock)
         self._counts: dict[str, ObjectCount] = {}
+        self._currents: dict[str, ObjectCount] = {}
+        """The same buckets' counters of current objects."""
         self._versions = Counter[str]()
         self._sampled_ms = 0
         self.idle_seconds = SAMPLE_SECONDS
@@ -75,17 +79,21 @@ class EmptiedBucketWorker:
         """Takes one sample of every bucket, unless a shard cannot be read."""
         if not (self._meta.leads(CONTROL_GROUP) or all(map(self._meta.position, self._meta.shards()))):
             self._counts.clear()
+            self._currents.clear()
             self._sampled_ms = 0
             return Progress.IDLE
         now_ms, survey = self._clock.unix_ms(), self._survey
         if await survey.refresh(remote_seconds=REMOTE_SECONDS) or survey.shards.keys() != set(self._meta.shards()):
             return Progress.IDLE
-        versions = Counter[str]()
-        for shard in survey.shards.values():
-            versions.update({usage.bucket: usage.objects for usage in shard.usage})
+        versions, currents = Counter[str](), Counter[str]()
+        for usage in survey.list_usage():
+            versions[usage.bucket] += usage.objects
+            currents[usage.bucket] += usage.current
         self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_ROW * len(versions)
         recorded = {kept.name: kept.value for kept in self._records.read_local(self._meta.view)}
         for bucket in {name for name, count in versions.items() if count >= OBJECTS_MIN} | self._counts.keys():
+            current = self._currents.setdefault(bucket, ObjectCount(objects=0, seen_ms=self._sampled_ms))
+            current.add(currents[bucket], now_ms)
             await self._sample(bucket, versions[bucket], recorded.get(bucket), now_ms)
         self._versions, self._sampled_ms = versions, now_ms
         return Progress.IDLE
@@ -103,9 +111,9 @@ class EmptiedBucketWorker:
                 await self._records.put(bucket, replace(last, is_refilled=True))
         elif leads and decline is not None:
             await self._record(bucket, decline, last)
-            count.decline = None
+            count.decline = self._currents[bucket].decline = None
         if not versions and count.decline is None:
-            del self._counts[bucket]
+            del self._counts[bucket], self._currents[bucket]
 
     async def _count_objects(self, bucket: str, versions: int) -> int:
         if not self._is_versioned(bucket):
@@ -133,17 +141,22 @@ class EmptiedBucketWorker:
 
     async def _find_start_ms(self, bucket: str, decline: Decline) -> int:
         """Returns a time just before the first deletion, so that an undo keeps the uploads that preceded it."""
-        has_remote_shards = not all(map(self._meta.position, self._meta.holders(bucket)))
-        earliest_ms = decline.earliest_ms - (int(REMOTE_SECONDS * 1000) if has_remote_shards else 0)
-        if self._is_versioned(bucket) and decline.objects >= LISTED_MAX:
-            earliest_ms -= ALERT_MS  # a bucket that was too large to count may have been shrinking for long
+        earliest_ms, search_ms = decline.earliest_ms, 0
+        if self._is_versioned(bucket) and decline.objects >= LISTED_MAX:  # it may have been shrinking for long
+            if self._meta.version(CONTROL_GROUP) < gates.OLD_VERSION_COUNTS:
+                earliest_ms -= ALERT_MS
+            else:
+                earliest_ms, search_ms = (self._currents[bucket].decline or decline).earliest_ms, ALERT_MS
+        if not all(map(self._meta.position, self._meta.holders(bucket))):
+            earliest_ms -= int(REMOTE_SECONDS * 1000)
         row = self._meta.view.bucket(bucket) or next(iter(list_deleted_buckets(self._meta.view, bucket)), None)
         if row is None:
-            return decline.earliest_ms - IN_FLIGHT_MS
-        scope = Scope(bucket=bucket, created=row.created, since=stamp_from_unix_ms(earliest_ms - IN_FLIGHT_MS))
+            return earliest_ms - IN_FLIGHT_MS
+        since = stamp_from_unix_ms(earliest_ms - search_ms - IN_FLIGHT_MS)
+        scope = Scope(bucket=bucket, created=row.created, since=since)
         steps, is_whole = await preview(self._meta, self._clock, scope)
         deletions = [(stamp_ms(step.row.modified), stamp_ms(step.removed)) for step in steps if not step.is_overwrite]
-        return find_start_ms(deletions, decline, earliest_ms, is_whole=is_whole)
+        return find_start_ms(deletions, earliest_ms, is_whole=is_whole, search_ms=search_ms)
 
     def _is_versioned(self, bucket: str) -> bool:
         row = self._meta.view.bucket(bucket)

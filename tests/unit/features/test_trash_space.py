@@ -544,6 +544,33 @@ async def test_alert_names_a_time_between_the_uploads_and_the_deletions(alerts: 
     await alerts.resolves("BucketEmptied")
 
 
+@pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.ENABLED])
+async def test_alert_names_a_time_before_deletions_that_it_did_not_read(
+    site: Site, monkeypatch: pytest.MonkeyPatch, versioning: Versioning
+) -> None:
+    monkeypatch.setattr(emptied_worker, "LISTED_MAX", 20)
+    monkeypatch.setattr("dwd.features.trash.core.emptying.IN_FLIGHT_MS", 0)
+    monkeypatch.setattr("dwd.objects.restore_plan.PAGE_STEPS", 2)
+    monkeypatch.setattr("dwd.objects.restore_plan.PREVIEW_STEPS", 2)
+    worker = await site.start(emptied_worker)
+    if versioning is Versioning.ENABLED:
+        await site.node.service.set_versioning(ADMIN, "aaa", versioning, deadline=soon())
+    await asyncio.gather(*map(site.put, range(32)))
+    uploaded_ms = CLOCK.unix_ms()
+    for _ in range(2):
+        await pass_millisecond()
+        await settle(worker)
+    await pass_millisecond()
+    await pass_millisecond()
+    began_ms = CLOCK.unix_ms()
+    for number in sorted(range(32), key=str, reverse=True):
+        await site.delete(number)
+        await pass_millisecond()
+        await settle(worker)
+    ((_, labels),) = worker.read_gauge()
+    assert uploaded_ms < parse_time(labels["since"], CLOCK.unix_ms()) < began_ms
+
+
 @pytest.mark.parametrize(
     ("counts", "is_emptied"),
     [

@@ -76,26 +76,27 @@ class Emptying:
         return self.is_open(now_ms) and len(self.occasions_ms) < ROUTINE_OCCASIONS
 
 
-def find_start_ms(deletions: Sequence[tuple[int, int]], decline: Decline, earliest_ms: int, *, is_whole: bool) -> int:
+def find_start_ms(deletions: Sequence[tuple[int, int]], earliest_ms: int, *, is_whole: bool, search_ms: int = 0) -> int:
     """Returns a time before the decline's first deletion, and if possible after the uploads that preceded it.
 
     Each of `deletions` is the time of an object's write and of its removal. A removal before `earliest_ms` belongs to
-    the decline if it may have been in flight, unless one of the decline's objects was uploaded after it.
+    the decline if it may have been in flight, unless one of the decline's objects was uploaded after it. An unbroken
+    series of removals is followed back for `search_ms` more.
     """
     if not deletions:
-        return decline.earliest_ms - IN_FLIGHT_MS
-    counted = sorted(removed for _, removed in deletions if removed >= earliest_ms) or [earliest_ms]
+        return earliest_ms - IN_FLIGHT_MS
+    counted = sorted(removed for _, removed in deletions if removed >= earliest_ms - search_ms) or [earliest_ms]
     first_ms = counted[len(counted) // 2]
     for removed in reversed(counted[: len(counted) // 2]):  # the search may reach back to unrelated deletions
         if first_ms - removed > PAUSE_MS:
             break
         first_ms = removed
+    if not is_whole:  # the keys that were not read may have gone first
+        first_ms = min(first_ms, earliest_ms)
     uploads = (written for written, removed in deletions if written < first_ms <= removed)
     floor_ms = max(first_ms - IN_FLIGHT_MS, max(uploads, default=0))
     first_ms = min((removed for _, removed in deletions if floor_ms <= removed < first_ms), default=first_ms)
-    if not is_whole:  # the keys that were not read may have gone first
-        first_ms = min(first_ms, max(floor_ms + 2, decline.since_ms - IN_FLIGHT_MS))
-    return first_ms - 1
+    return first_ms - 1 if is_whole else min(first_ms - 1, floor_ms + 1)
 
 
 def add_occasion(earlier_ms: tuple[int, ...], now_ms: int) -> tuple[int, ...]:
