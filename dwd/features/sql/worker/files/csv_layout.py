@@ -29,12 +29,15 @@ _SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.I
 _NO_VALUE = MISSING | {""}
 _YEAR = re.compile(r"(19|20)\d\d")
 _DATE_OR_TIME = re.compile(r"\d+[-/.]\d\d?[-/.]\d+.*|\d+:\d\d.*|.*[A-Za-z]{3}.*\d{4}")
+_CERTAIN_NAME = re.compile(r"(?:[a-z]+[ _-])*(?:name|id)|(?:user|first|last|file|host)(?:name|id)", re.IGNORECASE)
 _USUAL_NAME = re.compile(
-    r"(?:[a-z]+[ _-])*(?:name|id|code)|(?:user|first|last|file|host)(?:name|id)|key|value|type|title|description"
-    r"|comment|label|category|status|date|time|e-?mail|address|city|country|region|url|path|host|customer|product",
+    r"(?:[a-z]+[ _-])*code|key|value|type|title|description|comment|label|category|status|date|time|e-?mail|address"
+    r"|city|country|region|url|path|host|customer|product",
     re.IGNORECASE,
 )
+"""Words that often name a column, but are values too."""
 _NOT_IN_NAMES = re.compile(r"[\d@]")
+_CODE = re.compile(r"(?=.*\d)(?:[^a-z\s]+|[a-f\d-]{16,})")
 _STARTS_WITH_NUMBER = re.compile(r"\W*\d")
 
 
@@ -262,7 +265,8 @@ def _reject_second_header(rows: Sequence[_Row], path: str, options: Options) -> 
 def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     """Tells whether the first row, which may be the header, could as well be a data row.
 
-    Among text, a header shows by a usual column name, or by lacking the digits or addresses of a column.
+    Among text, a header shows by a name like `id`, by a word above codes like K-1, or by two weaker signs. Those are
+    the usual column names, and lacking the digits or addresses of a column. One alone also occurs in data.
     """
     if options.keys() & {"header", "names", "columns", "types", "normalize_names", "keep_repeated_headers"}:
         return False
@@ -273,12 +277,15 @@ def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     if any(name and name == value for other in others for name, value in zip(cells, other, strict=False)):
         return True
     is_repeated = len(others) < len(rows) - 1  # the reader then asks for keep_repeated_headers
-    if is_repeated or any(map(_USUAL_NAME.fullmatch, cells)):
+    usual_names = len(list(filter(_USUAL_NAME.fullmatch, cells)))
+    if is_repeated or any(map(_CERTAIN_NAME.fullmatch, cells)) or usual_names >= min(2, len(cells)):
         return False
     if len(cells) == 1 or any(map(_NOT_IN_NAMES.search, cells)):
         return True
-    columns = (_sample_column(rows, column) for column in range(len(cells)))
-    return not any(2 * len(list(filter(_NOT_IN_NAMES.search, values))) > max(len(values), 2) for values in columns)
+    columns = [values for column in range(len(cells)) if len(values := _sample_column(rows, column)) > 1]
+    has_codes = any(all(map(_CODE.fullmatch, values)) for values in columns)
+    differs = any(2 * len(list(filter(_NOT_IN_NAMES.search, values))) > len(values) for values in columns)
+    return not (has_codes or (usual_names and differs))
 
 
 def _has_pandas_headings(cells: Sequence[str]) -> bool:
