@@ -85,7 +85,11 @@ def summarize_loss(report: LossReport, findings: Iterable[Finding]) -> Verdict:
         notes.append(f"{omitted:,} more buckets are affected, and none of them is worse than the last one listed")
     notes += list(_list_bucket_notes(report))[:VERDICT_BUCKETS_MAX]
     if report.has_target_reported:
-        notes.append(describe_age(report.target, report.trials))
+        age = describe_age(report.target, report.trials)
+        if report.trials and report.trials.not_fresh:
+            results.append(verdict.Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=age))
+        else:
+            notes.append(age)
     for warning in (finding for finding in findings if finding.is_warning):
         if warning.check == "named_keys":
             results.append(verdict.Finding(outcome=Outcome.UNKNOWN, need=Need.KEYS, text=warning.problem))

@@ -323,3 +323,11 @@ def test_each_of_many_buckets_is_judged_as_it_would_be_alone():
     assert [bool(each.verdict.findings) for each in together[:4]] == [False, True, True, False]
     for bucket, verdict in zip(buckets, together, strict=True):
         assert verdict in judge_loss(config, [bucket], facts, lost).buckets
+
+
+def test_outcome_is_unknown_if_trials_could_not_be_repeated():
+    report = judge("eu us w", LOCAL)
+    fresh = TrialReport(newest_ms=0, oldest_ms=0)
+    old = replace(fresh, is_budget_spent=True, not_fresh=("to read from tier far 3 min ago",))
+    outcomes = [loss_findings.summarize_loss(replace(report, trials=trials), ()).outcome for trials in (fresh, old)]
+    assert outcomes == ["serves", "unknown"]
