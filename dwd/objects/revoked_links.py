@@ -39,7 +39,7 @@ SHARED_EVENT = "object.shared"
 _UNMARKED_LINK = re.compile(rf", signed with key \S+; its id is ([0-9a-f]{{{LINK_ID_DIGITS}}})$")
 """Matches the event of a link that does not name its creator."""
 _PAGE_DIGITS = 2
-_PAGES = 16**_PAGE_DIGITS
+_PAGES: int = 16**_PAGE_DIGITS
 """A page holds 6,000 revocations, which is several times its share of the links that can be remembered."""
 
 
