@@ -19,7 +19,7 @@ jobs:
         # tests/unit/testing/test_parts.py fails when these are too few for about half an hour each.
         part: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests of upgrades build earlier releases from the history
           persist-credentials: false
@@ -46,8 +46,9 @@ jobs:
           sudo apt-get install --yes --no-install-recommends apparmor-utils
           if [ -e /etc/apparmor.d/usr.sbin.slapd ]; then sudo aa-disable /usr/sbin/slapd; fi
           sudo systemctl stop haproxy nginx prometheus
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 # some tests make network namespaces
           pipx install sagemaker-pyspark==1.4.5
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           environment-name: servers
           create-args: >-
@@ -61,14 +62,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends btrfs-progs qemu-user xfsprogs
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: make setup && sudo env "PATH=$PATH" CI=true make matrix
@@ -78,7 +79,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
@@ -86,36 +87,69 @@ jobs:
           python-version-file: .python-version
       - run: make setup && sudo make ageing SEED=${{ github.run_number }}
 
-  mounts:
-    # The campaign skips these tests where it does not run as root.
+  root:
+    # The other jobs skip these tests, because they do not run as root. test_parts.py fails if a file is missing here.
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        tests:
+          - >-
+            tests/integration/test_frozen_index.py tests/integration/test_full_btrfs.py
+            tests/integration/test_layout_gaps.py tests/integration/test_surroundings.py
+          - >-
+            tests/integration/test_lost_disks.py tests/integration/test_replaced_disks.py
+          - >-
+            tests/integration/test_metadata_disk_full.py tests/integration/test_trash_eviction.py
+            tests/integration/test_trash_space.py
+          - >-
+            tests/growth/test_growth.py tests/integration/test_live_changes.py
+            tests/integration/test_domain_groups.py tests/integration/test_ldap.py
+            tests/unit/features/upgrade/slots/test_installer.py tests/unit/node/test_ownership.py
+          - >-
+            tests/integration/test_image.py tests/integration/test_minio_swap.py
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
+          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends bindfs btrfs-progs mergerfs
-      - run: make setup
+      - name: Install the programs that the tests drive
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends apparmor-utils bindfs btrfs-progs buildah ldap-utils \
+            libldap-dev libsasl2-dev mergerfs podman restic samba-ad-dc slapd
+          if [ -e /etc/apparmor.d/usr.sbin.slapd ]; then sudo aa-disable /usr/sbin/slapd; fi
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          environment-name: servers
+          create-args: --channel conda-forge minio-client minio-server
+      - run: make ldap
+      - if: contains(matrix.tests, 'test_image')
+        run: |
+          sudo make image ENGINE=podman
+          echo "IMAGE=dwd:$(.venv/bin/python -c 'from dwd.base.version import VERSION; print(VERSION)')" >> "$GITHUB_ENV"
       - run: >-
-          sudo .venv/bin/python -m pytest -m campaign
-          tests/integration/test_full_btrfs.py tests/integration/test_surroundings.py
+          sudo env "PATH=$PATH" "IMAGE=${IMAGE:-}" .venv/bin/python -m pytest --thorough -o faulthandler_timeout=1800
+          -rsfE ${{ matrix.tests }}
+        shell: bash -el {0}
 
   claims:
     # The campaign skips these tests where it does not run as root.
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
           python-version-file: .python-version
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           environment-name: servers
           create-args: --channel conda-forge minio-server vault
@@ -140,7 +174,7 @@ jobs:
           - sim-shards mutants-shards
           - sim-mirrors mutants-mirrors
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - if: matrix.targets == 's3'
@@ -157,7 +191,7 @@ jobs:
       - if: matrix.targets == 's3'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nginx-light rclone restic
       - if: matrix.targets == 's3'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           environment-name: clients
           create-args: --channel conda-forge litestream minio-client opentofu s5cmd terraform-provider-aws

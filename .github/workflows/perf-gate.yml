@@ -28,7 +28,7 @@ jobs:
     runs-on: [self-hosted, linux, perf]
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6

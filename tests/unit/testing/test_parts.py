@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -83,3 +84,11 @@ def test_the_nightly_run_has_parts_enough() -> None:
     # More parts cannot shorten a part that is a single test.
     assert max(sum(times) for times in times_by_part if len(times) > 1) <= PART_SECONDS_MAX
     assert max(seconds) <= 2 * PART_SECONDS_MAX
+
+
+def test_nightly_workflow_names_every_file_with_tests_that_need_root() -> None:
+    root = NIGHTLY.parents[2]
+    skips = re.compile(r"os\.geteuid\(\)(?: != 0|:| or | else \[\]\)\n)")
+    files = [str(path.relative_to(root)) for path in root.glob("tests/**/test_*.py") if skips.search(path.read_text())]
+    assert len(files) > 10
+    assert [name for name in files if name not in NIGHTLY.read_text()] == []
