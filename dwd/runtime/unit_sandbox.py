@@ -17,7 +17,7 @@ _STATE = Path("/var/lib")
 _CGROUP = Path("/proc/self/cgroup")
 
 
-def require_writable_in_unit(path: Path) -> None:
+def require_writable_in_unit(path: Path, *, is_share: bool = False) -> None:
     """Raises InvalidArgument if the unit's sandbox hides the path or makes it read-only. It blocks."""
     unit = _read_unit() if "INVOCATION_ID" in os.environ else {}
     if unit.get("ProtectSystem") != "strict":
@@ -26,9 +26,13 @@ def require_writable_in_unit(path: Path) -> None:
     state = [_STATE / name for name in unit.get("StateDirectory", "").split()]
     if not any(path.is_relative_to(os.path.realpath(directory)) for directory in (*writable, *state)):
         name, instead = unit.get("Id"), f"mount the disk under {state[0]}; or " if state else ""
+        message = f"the sandbox of {name} does not let dwd write to {path}"
+        if is_share:  # the path itself may not exist yet, and a unit can open only what exists
+            hint = f"on every node, run `systemctl edit {name}`, add ReadWritePaths=-MOUNT_POINT, and restart the unit"
+            raise InvalidArgument("backup.sandboxed", message, hint=hint)
         raise InvalidArgument(
             "device.sandboxed",
-            f"the sandbox of {name} does not let dwd write to {path}",
+            message,
             hint=f"{instead}run `systemctl edit {name}`, add ReadWritePaths={path}, and restart the unit",
         )
 

@@ -36,8 +36,10 @@ from dwd.features.backup.repository.targets.as_of import AsOfTarget, make_read_o
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.records.commands import ABSENT
+from dwd.runtime.unit_sandbox import require_writable_in_unit
 
 REPOS_MAX = 64
+_WRITE_PROBES = "partial/"
 Probe = Callable[[str, str], Awaitable[None]]
 """A callback that makes every other node run `check_directory` with a location and a file."""
 
@@ -171,7 +173,7 @@ async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
     """Checks that this node can use a directory as a repository.
 
     Raises InvalidArgument if the directory overlaps the node's own directories, or if this node cannot see `file` in
-    it.
+    it. If `file` was written as a probe, the node's unit must also let it write there.
     """
     place, *own = await asyncio.to_thread(lambda: [path.resolve() for path in (Path(location), *dr.own_directories)])
     for directory in own:
@@ -180,6 +182,8 @@ async def check_directory(dr: DrContext, location: str, file: str = "") -> None:
             raise InvalidArgument(
                 "backup.own_directory", message, hint="choose a location that survives the loss of the node"
             )
+    if file.startswith(_WRITE_PROBES):
+        await asyncio.to_thread(require_writable_in_unit, place, is_share=True)
     if file and not await DirectoryTarget(place).exists(file):
         hint = "mount the same share at this path on every node, or use a remote"
         raise InvalidArgument("backup.not_shared", f"{location} is not the same directory on all nodes", hint=hint)
@@ -206,7 +210,8 @@ async def _open_or_create(dr: DrContext, spec: RepoSpec, probe: Probe | None) ->
             await probe(spec.location, existing.config.path)
         elif probe:
             await probe(spec.location, "")  # nothing may be written into another node's directories either
-            await target.put(token := f"partial/{secrets.token_hex(16)}", [b"probe"])
+            await asyncio.to_thread(lambda: require_writable_in_unit(Path(spec.location).resolve(), is_share=True))
+            await target.put(token := f"{_WRITE_PROBES}{secrets.token_hex(16)}", [b"probe"])
             try:
                 await probe(spec.location, token)
             finally:

@@ -17,6 +17,7 @@ from dwd.features.backup.catalogue.entries import Repo, policies, repos
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.schedules import schedules
+from dwd.runtime import unit_sandbox
 from tests.unit.features.backup.maintenance.conftest import Keep
 
 
@@ -54,3 +55,20 @@ async def test_unfit_places_are_refused(keep: Keep, tmp_path: Path) -> None:
     await registry.check_remote_unused(keep.parts, "min")
     with pytest.raises(Conflict, match="far"):
         await registry.check_remote_unused(keep.parts, "minio")
+
+
+async def test_unit_must_let_every_node_write_unless_the_repository_is_only_read(
+    keep: Keep, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("INVOCATION_ID", "1")
+    monkeypatch.setattr(unit_sandbox, "_read_unit", lambda: {"Id": "dwd.service", "ProtectSystem": "strict"})
+    share = tmp_path / "share"
+    with pytest.raises(InvalidArgument, match=r"the sandbox of dwd\.service") as raised:
+        await keep.call("AddRepository", "new", location=str(share), recipients=[keep.identity.recipient])
+    assert "on every node" in raised.value.hint
+    assert not share.exists()
+    with pytest.raises(InvalidArgument, match=r"the sandbox of dwd\.service"):  # as another node asks it
+        await registry.check_directory(keep.parts, str(share), "partial/token")
+    await policies(keep.parts).remove("p")
+    await keep.call("RemoveRepository")
+    await keep.call("AddRepository", location=str(keep.directory), identity=keep.identity.text())
