@@ -83,7 +83,8 @@ def change_config(
     try:
         rewrite(config, text.encode())
     except DwError as error:
-        raise Conflict("config.not_set", error.message, hint=f"edit the file: {by_hand}") from error
+        hint = f"edit the file: {by_hand}; if the node is running, then run `dwctl node restart NODE`"
+        raise Conflict("config.not_set", error.message, hint=hint) from error
     return settings
 
 

@@ -7,7 +7,7 @@ import socket
 import pytest
 
 from dwctl.dev.layout import free_ports
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, StorageFailed
 from dwd.node.config import drafts
 from dwd.node.config.drafts import (
     change_config,
@@ -89,3 +89,16 @@ def test_file_stays_as_it_is_when_the_port_is_taken_or_a_variable_overrides_it(t
         change_config(config, values, {"DWD_LISTEN_GRPC": "127.0.0.1:1"})
     assert config.read_text() == text
     assert str(change_config(config, values, {}).listen.grpc) == values["listen.grpc"]
+
+
+def test_file_that_cannot_be_written_names_the_values_and_the_restart(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise StorageFailed("storage.failed", "EACCES")
+
+    monkeypatch.setattr(drafts, "check_listeners", lambda *_: ())
+    monkeypatch.setattr(drafts, "rewrite", refuse)
+    (config := tmp_path / "dwd.toml").touch()
+    with pytest.raises(DwError) as raised:
+        change_config(config, {"rpc.bulk_port": "7403"}, {})
+    assert "set rpc.bulk_port to 7403" in raised.value.hint
+    assert "dwctl node restart" in raised.value.hint

@@ -53,7 +53,7 @@ def write_identity(file: Path) -> str:
         raise AlreadyExists(
             "backup.identity_exists",
             f"{file} already exists",
-            hint="choose another file; backups may depend on the existing one",
+            hint="its first line has its recipient; for a new identity, choose another file: backups may need this one",
         )
     identity = new_identity()
     write_private(file, identity.text().encode())

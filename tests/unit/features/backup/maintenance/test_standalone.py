@@ -50,6 +50,8 @@ async def test_plain_bytes_come_back_across_an_air_gap(
     dwctl("backup", "keygen", str(key))
     await keep.call("ChangeRecipients", add=printed)
     assert (key.stat().st_mode & 0o777, dwctl("backup", "keygen", str(key)).code) == (0o600, 8)
+    assert "first line has its recipient" in dwctl("backup", "keygen", str(key)).err
+    assert key.read_text().startswith("# recipient: ")
     await keep.back_up("a", "gone")
     await keep.node.node.service.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=soon())
     await keep.node.node.service.delete(USER, BUCKET, "gone", deadline=soon())
