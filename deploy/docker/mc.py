@@ -1,14 +1,17 @@
 #!/opt/dwd/bin/python -IS
 """Answers the commands of MinIO's client that health checks and set-up steps run in the server's container.
 
-It is not MinIO's client. It runs every few seconds, so it imports nothing from dwd. While the server starts, it waits.
+It is not MinIO's client. It runs every few seconds, so only admin commands import from dwd. While the server starts, it
+waits.
 """
 
 import hashlib
 import hmac
 import json
+import mimetypes
 import os
 import re
+import site
 import ssl
 import sys
 import time
@@ -16,15 +19,19 @@ import tomllib
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
 CONFIG = Path("/var/lib/dwd/.server/dwd.toml")
 CLUSTER_SETTINGS = CONFIG.parent / "identity/cluster-settings.json"
 ALIASES = Path("/var/lib/dwd/.mc")
-COMMANDS = "ready, alias set, mb, ls, stat, version enable, anonymous set and anonymous set-json"
+BITNAMI_MARK = Path("/var/lib/dwd/.bitnami")
+COMMANDS = (
+    "ready, ping, alias set, mb, ls, stat, cp and mirror to the server, version enable, anonymous set and set-json, "
+    "admin user add and info, and admin policy create and attach"
+)
 FLAGS = {"insecure", "quiet", "q", "no-color", "cluster-read", "p", "ignore-existing", "l", "with-lock"}
-FLAGS |= {"with-versioning"}
-IDLE_OPTIONS = {"api", "path", "region", "config-dir", "C"}
+FLAGS |= {"with-versioning", "r", "recursive", "overwrite", "x", "exit"}
+IDLE_OPTIONS = {"api", "path", "region", "config-dir", "C", "count", "c"}
 WAIT_SECONDS, PAUSE_SECONDS = 120, 0.3
 DOWNLOAD = ("GetBucketLocation", "ListBucket", "GetObject")
 PARTS = ("ListBucketMultipartUploads", "ListMultipartUploadParts", "AbortMultipartUpload")
@@ -57,7 +64,9 @@ class Server:
         """Returns the headers, with Signature Version 4 if there is a key."""
         stamp, payload = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
         headers = {"host": self.url.netloc, **more, "x-amz-content-sha256": payload, "x-amz-date": stamp}
-        names, scope = ";".join(headers), f"{stamp[:8]}/us-east-1/s3/aws4_request"
+        headers = dict(sorted(headers.items()))
+        region = "" if path.startswith("/minio/admin/") else "us-east-1"  # tells an admin call from a bucket "minio"
+        names, scope = ";".join(headers), f"{stamp[:8]}/{region}/s3/aws4_request"
         lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
         digest = hashlib.sha256(f"{method}\n{path}\n{query}\n{lines}\n{names}\n{payload}".encode()).hexdigest()
         signature = f"AWS4{self.secret}".encode()
@@ -70,7 +79,7 @@ class Server:
         self, method: str, target: str, body: bytes = b"", *, accepts: str = "", headers: dict[str, str] | None = None
     ) -> str:
         """Returns the response, or nothing for the error code in `accepts`. Exits on any other error."""
-        path, _, query = target.partition("?")
+        path, query = target.rsplit("?", 1) if "?" in target else (target, "")
         path = quote(f"/{path}")
         for _ in range(int(WAIT_SECONDS / PAUSE_SECONDS)):
             connection = self.connect()
@@ -87,8 +96,19 @@ class Server:
                 break
             time.sleep(PAUSE_SECONDS)
         if status >= 300 and find_texts("Code", text) != [accepts]:
-            sys.exit(f"mc: <ERROR> {''.join(find_texts('Message', text)) or f'status {status}'}")
+            message = json.loads(text).get("Message") if text.startswith("{") else "".join(find_texts("Message", text))
+            sys.exit(f"mc: <ERROR> {message or f'status {status}'}")
         return text if status < 300 else ""
+
+    def ask_admin(self, method: str, call: str, body: bytes = b"", **parameters: str) -> str:
+        query = urlencode(sorted(parameters.items()), quote_via=quote)
+        return self.ask(method, f"minio/admin/v3/{call}?{query}", body)
+
+    def encrypt(self, document: object) -> bytes:
+        site.main()
+        from dwd.api.iam.minio.encryption import BodyCipher  # noqa: PLC0415 - too slow for a health check
+
+        return BodyCipher(self.secret).encrypt(json.dumps(document).encode())
 
 
 def find_texts(element: str, document: str) -> list[str]:
@@ -104,10 +124,22 @@ def find_url(alias: str) -> str:
     if alias != "local":
         return ""
     if not CONFIG.exists():
-        return "http://localhost:9000"
+        return f"http://{read_local_key()}localhost:9000"
     is_plain_too = read_setting("tls", "s3_plain_too").lower() in {"true", "t", "yes", "y", "on", "1"}
     is_secure = read_setting("tls", "s3_certificate") or (read_setting("tls", "s3_certificate_id") and not is_plain_too)
-    return f"{'https' if is_secure else 'http'}://{read_setting('listen', 's3')}"
+    return f"{'https' if is_secure else 'http'}://{read_local_key()}{read_setting('listen', 's3')}"
+
+
+def read_local_key() -> str:
+    """Returns `ID:SECRET@` in Bitnami's form, whose image gives `local` the root key. MinIO's gives it none."""
+
+    def read(name: str) -> str:
+        file = Path("/run/secrets", os.environ.get(f"MINIO_{name}_FILE", ""))
+        return (file.read_text() if file.is_file() else os.environ.get(f"MINIO_{name}", "")).strip()
+
+    if not BITNAMI_MARK.exists():
+        return ""
+    return f"{read('ROOT_USER') or read('ACCESS_KEY')}:{read('ROOT_PASSWORD') or read('SECRET_KEY')}@"
 
 
 def read_setting(section: str, key: str) -> str:
@@ -124,6 +156,11 @@ def open_target(target: str, flags: set[str]) -> tuple[Server, str, str]:
     if not (url := find_url(alias)):
         sys.exit(f"mc: <ERROR> unknown alias {alias}; run `mc alias set` first")
     return Server(url, insecure="insecure" in flags), bucket, prefix
+
+
+def is_in_bucket(target: str) -> bool:
+    alias, _, rest = target.partition("/")
+    return bool(rest.partition("/")[0] and find_url(alias))
 
 
 def set_alias(alias: str, url: str, key: list[str]) -> None:
@@ -190,6 +227,49 @@ def list_names(server: Server, bucket: str, prefix: str) -> str:
     return "\n".join([*names, *(["and more"] if find_texts("IsTruncated", page) == ["true"] else [])])
 
 
+def upload(source: str, target: str, flags: set[str], *, is_mirror: bool, is_alone: bool) -> None:
+    """Copies a file or a directory's files. As in rsync, `cp -r DIR/` leaves out the directory's name."""
+    (server, bucket, prefix), path = open_target(target, flags), Path(source)
+    folder = prefix and f"{prefix.removesuffix('/')}/"
+    if path.is_dir() and (is_mirror or flags & {"r", "recursive"}):
+        base = path if is_mirror or source.endswith("/") else path.parent
+        files = {f"{folder}{file.relative_to(base)}": file for file in sorted(path.rglob("*")) if file.is_file()}
+    else:
+        files = {prefix if is_alone and prefix != folder else folder + path.name: path}
+    for key, file in files.items():
+        if (
+            is_mirror
+            and "overwrite" not in flags
+            and server.ask("GET", f"{bucket}/{key}?tagging=", accepts="NoSuchKey")
+        ):
+            continue
+        kind = mimetypes.guess_file_type(file)[0] or "application/octet-stream"
+        _ = server.ask("PUT", f"{bucket}/{key}?", file.read_bytes(), headers={"content-type": kind})
+
+
+def run_admin(server: Server, words: list[str]) -> str | None:
+    """Runs the words after `mc admin`, without the alias. Returns None for an unknown command."""
+    match words:
+        case ["user", "add", name, secret]:
+            _ = server.ask_admin("PUT", "add-user", server.encrypt({"secretKey": secret}), accessKey=name)
+            return f"Added user `{name}` successfully."
+        case ["user", "info", name]:
+            user = json.loads(server.ask_admin("GET", "user-info", accessKey=name))
+            return f"AccessKey: {name}\nStatus: {user['status']}\nPolicyName: {user.get('policyName', '')}"
+        case ["policy", "create" | "add", name, file]:
+            _ = server.ask_admin("PUT", "add-canned-policy", Path(file).read_bytes(), name=name)
+            return f"Created policy `{name}` successfully."
+        case ["policy", "attach", *rest] if found := re.fullmatch(r"(.+) (?:--user|-u)[ =](\S+)", " ".join(rest)):
+            body = server.encrypt({"policies": found[1].split(), "user": found[2]})
+            _ = server.ask_admin("POST", "idp/builtin/policy/attach", body)
+            return f"Attached Policies: [{found[1]}]\nTo User: {found[2]}"
+        case ["policy", "set", names, holder] if holder.startswith("user="):
+            name = holder.removeprefix("user=")
+            _ = server.ask_admin("PUT", "set-user-or-group-policy", policyName=names, userOrGroup=name, isGroup="false")
+            return f"Policy `{names}` is set on user `{name}`"
+    return None
+
+
 def split_options(arguments: list[str]) -> tuple[list[str], set[str]]:
     """Returns the words and the flags. An unknown option stays a word, so that no command matches."""
     remaining, words, flags = iter(arguments), list[str](), {"insecure"} if os.environ.get("MC_INSECURE") else set()
@@ -204,10 +284,11 @@ def split_options(arguments: list[str]) -> tuple[list[str], set[str]]:
     return words, flags
 
 
-def run(words: list[str], flags: set[str]) -> str:  # noqa: PLR0911 - one for each command
+def run(words: list[str], flags: set[str]) -> str:  # noqa: C901, PLR0911 - one for each command
     """Runs a command, and returns its output."""
+    is_understood = not any(word.startswith("-") for word in words)
     match words:
-        case ["ready", alias]:
+        case ["ready" | "ping", alias]:
             anonymous = Server(open_target(alias, flags)[0].url.geturl(), insecure=True)
             _ = anonymous.ask("GET", "minio/health/cluster")
             return f"The cluster '{alias.removesuffix('/')}' is ready"
@@ -216,12 +297,21 @@ def run(words: list[str], flags: set[str]) -> str:  # noqa: PLR0911 - one for ea
         ):
             set_alias(alias.removesuffix("/"), url, key[:2])
             return f"Added `{alias}` successfully."
-        case ["mb", *targets] if targets and not any(target.startswith("-") for target in targets):
+        case ["mb", *targets] if targets and is_understood:
             for target in targets:
                 make_bucket(target, flags)
             return "\n".join(f"Bucket created successfully `{target}`." for target in targets)
-        case ["ls", target]:
-            return list_names(*open_target(target, flags))
+        case ["ls", first, *others] if is_understood:  # a check without a shell passes `| grep NAME` as targets
+            targets = [first, *(target for target in others if find_url(target.partition("/")[0]))]
+            return "\n".join(list_names(*open_target(target, flags)) for target in targets)
+        case ["cp" | "mirror" as verb, *sources, target] if sources and is_understood and is_in_bucket(target):
+            for source in sources:
+                upload(source, target, flags, is_mirror=verb == "mirror", is_alone=len(sources) == 1)
+            return f"Copied to `{target}`."
+        case ["admin", noun, verb, alias, *rest] if output := run_admin(
+            open_target(alias, flags)[0], [noun, verb, *rest]
+        ):
+            return output
         case ["stat", target]:
             server, bucket, key = open_target(target, flags)
             _ = server.ask("HEAD", f"{bucket}/{key}")

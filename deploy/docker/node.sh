@@ -25,6 +25,7 @@ if [ "$*" = "dwd run --config $config" ] && [ -n "$password" ] && [ ! -e "$ident
     [ -e /certs/public.crt ] || { echo "MINIO_SCHEME is https, but /certs/public.crt is missing" >&2; exit 2; }
     set -- "$@" --certs-dir /certs
   fi
+  touch /var/lib/dwd/.bitnami || true # for mc
   unset MINIO_DATA_DIR MINIO_API_PORT_NUMBER MINIO_CONSOLE_PORT_NUMBER MINIO_SCHEME
 fi
 [ "${1:-}" != minio ] || shift

@@ -151,6 +151,7 @@ def test_default_command_with_minios_password_runs_a_server_as_bitnamis_image_do
     words = container.execute(*command).stdout
     assert words.startswith("server ")
     assert words.endswith("--bitnami d --address :9100 --console-address :9001\n")
+    assert (tmp_path / ".bitnami").exists()
 
 
 def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:

@@ -100,6 +100,47 @@ def test_set_up_steps_and_scrapes_of_minio_work(tmp_path: Path) -> None:
         assert "minio_cluster_health_status" in get("/minio/v2/metrics/cluster")[1]
 
 
+def test_set_up_steps_in_the_servers_container_add_users_and_files(tmp_path: Path) -> None:
+    ports, script = list(free_ports(3)), tmp_path / "mc.py"
+    url = f"http://127.0.0.1:{ports[0]}"
+    script.write_text((Path(__file__).parents[2] / "deploy/docker/mc.py").read_text().replace("/var/lib/dwd", "."))
+    for name in ("d1/app", "seed/in"):
+        (tmp_path / name).mkdir(parents=True)
+    for name in ("seed/a.html", "seed/in/why? ü"):
+        (tmp_path / name).write_text("first")
+    statement = '{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::app"}'
+    (tmp_path / "policy").write_text(f'{{"Version": "2012-10-17", "Statement": [{statement}]}}')
+
+    def mc(line: str) -> str:
+        command = [sys.executable, "-IS", script, *line.split()]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert bool(done.returncode) == done.stderr.startswith("mc: <ERROR> ")
+        return done.stderr
+
+    with serve(tmp_path, ports, SECRET) as client:
+        assert mc(f"alias set here {url} root {SECRET}") == mc("ping here --count 1") == mc("ls here | grep app") == ""
+        assert mc("admin user add here shop shop-secret") == mc("admin user info here shop") == ""
+        assert "nobody" in mc("admin user info here nobody")
+        assert mc(f"alias set shop {url} shop shop-secret") == mc("admin policy create here lister policy") == ""
+        assert mc("ls shop/app")
+        assert mc("admin policy attach here lister --user=shop") == mc("ls shop/app") == ""
+        assert mc("cp policy shop/app")
+        assert mc("admin policy set here readwrite user=shop") == mc("cp policy shop/app") == ""
+
+        for line in ("cp policy here/app/renamed", "cp -r seed here/app/r", "cp -r seed/ here/app/s/"):
+            assert mc(line) == ""
+        for refused in ("cp seed here/app", "cp none here/app", "mirror none here/app", "cp here/app/policy copy"):
+            assert mc(refused)
+        for options, text, stored in (("", "1", b"1"), ("", "2", b"1"), ("--overwrite", "3", b"3")):
+            (tmp_path / "seed/a.html").write_text(text)
+            assert mc(f"mirror {options} seed here/app") == ""
+            page = client.get_object(Bucket="app", Key="a.html")
+            assert (page["Body"].read(), page["ContentType"]) == (stored, "text/html")
+        copies = {folder + name for folder in ("", "r/seed/", "s/") for name in ("a.html", "in/why? ü")}
+        keys = {entry["Key"] for entry in client.list_objects_v2(Bucket="app")["Contents"]}
+        assert keys == {"policy", "renamed", *copies}
+
+
 def test_standby_with_another_root_password_takes_the_key_and_first_values_of_its_source(tmp_path: Path) -> None:
     eu, us, ports = tmp_path / "eu", tmp_path / "us", list(free_ports(8))
     links = [f"127.0.0.1:{port}" for port in ports[6:]]

@@ -318,6 +318,20 @@ def test_local_alias_and_env_file_use_a_scheme_that_the_server_serves(start, tmp
         assert find_schemes() == {scheme}
 
 
+def test_local_alias_has_the_root_key_only_in_bitnamis_form(tmp_path, monkeypatch):
+    script = tmp_path / "mc.py"
+    text = (Path(__file__).parents[3] / "deploy/docker/mc.py").read_text()
+    script.write_text(text.replace("/var/lib/dwd", str(tmp_path)))
+    open_target = runpy.run_path(str(script))["open_target"]
+    (tmp_path / "password").write_text("p@ss:word\n")
+    monkeypatch.setenv("MINIO_ROOT_USER", "root")
+    monkeypatch.setenv("MINIO_ROOT_PASSWORD_FILE", str(tmp_path / "password"))
+    assert not open_target("local", set())[0].key_id
+    (tmp_path / ".bitnami").touch()
+    server = open_target("local", set())[0]
+    assert (server.key_id, server.secret, server.url.netloc) == ("root", "p@ss:word", "localhost:9000")
+
+
 def test_root_key_that_release_1_5_set_during_a_rollback_counts_as_the_last(tmp_path):
     (tmp_path / GIVEN_KEY_DIGEST).write_text(given_key._compute_digest("c", AccessKey(id="root", secret="first")))
     (tmp_path / OPERATOR).mkdir()
