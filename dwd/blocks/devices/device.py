@@ -272,7 +272,9 @@ class Device:
                     await volumes.flush()
             uses = (await volumes.run(volumes.index.get_usage)).values()
             self._held = sum(u.fragments for u in uses), sum(u.bytes for u in uses)
-            self._dead_bytes = await volumes.run(lambda: count_dead_bytes(volumes))
+            dead_before, self._dead_bytes = self._dead_bytes, await volumes.run(lambda: count_dead_bytes(volumes))
+            if self._dead_bytes < dead_before:  # an older reading of the free space may lack a compacted volume
+                await self.check()
 
     async def check(self) -> None:
         """Checks that the directory is still present and writable, and updates `state`."""

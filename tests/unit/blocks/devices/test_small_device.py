@@ -28,6 +28,7 @@ from dwd.blocks.devices.volumes.sizes import (
     get_compaction_threshold,
 )
 from dwd.blocks.devices.volumes.volumes import Volumes
+from dwd.runtime.worker import Progress
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
 from tests.support.blocks.small_device import PROFILE, SmallDevice, fragment, key
@@ -234,3 +235,16 @@ async def test_fast_repairs_leave_the_room_that_compaction_needs(tmp_path: Path)
                 await small.device.put([fragment(small.device, number, CONTENT, Purpose.REPAIR)])
         sizes = DeviceOptions().sizes(128 * MIB)
         assert small.files.free_bytes(small.path)[0] >= sizes.repair - sizes.allocate_bytes
+
+
+async def test_space_of_a_volume_that_has_just_gone_counts_as_free(tmp_path: Path) -> None:
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        await small.fill(CONTENT)
+        await small.delete(list(small.stored))
+        with patch("dwd.blocks.devices.device.LOOK_SECONDS", 3_600):
+            before = await small.device.stats()
+            while await small.compaction.work() is Progress.BUSY:
+                pass
+            after = await small.device.stats()
+    assert after.dead_bytes < before.dead_bytes - 16 * MIB
+    assert after.available_bytes + after.dead_bytes >= before.available_bytes + before.dead_bytes - 4 * MIB
