@@ -73,7 +73,7 @@ _KINDS: Mapping[str, tuple[type[DwError], str, str]] = {
     "EntityTooLarge": (InvalidArgument, "remote.too_large", ""),
     "NotImplemented": (InvalidArgument, "remote.not_offered", "the server does not support this operation"),
 }
-_INSUFFICIENT_STORAGE = 507
+_BAD_REQUEST, _INSUFFICIENT_STORAGE = 400, 507
 _BY_STATUS: Mapping[int, str] = {
     401: "InvalidAccessKeyId",
     403: "AccessDenied",
@@ -126,9 +126,12 @@ def is_unsupported(error: DwError) -> bool:
 
 
 def is_unknown(error: DwError) -> bool:
-    """Returns whether the server refused with a code of its own, which may mean "try again"."""
-    code = str(error.fields.get("s3_code", ""))
-    is_final = not code or "full" in error.fields or _FINAL_CODE.search(code)
+    """Returns whether the server refused with a code of its own, which may mean "try again".
+
+    A response to HEAD has no code, so its status 400 may stand for any, such as Wasabi's throttling.
+    """
+    code, status = str(error.fields.get("s3_code", "")), error.fields.get("http_status")
+    is_final = ("full" in error.fields or _FINAL_CODE.search(code)) if code else status != _BAD_REQUEST
     return error.code == "remote.refused" and not is_final
 
 

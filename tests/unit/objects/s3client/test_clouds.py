@@ -37,6 +37,12 @@ async def test_error_is_retried_within_the_budget_of_its_kind(status, code, trie
     assert len(seen) == tries
 
 
+async def test_throttled_head_is_retried_although_it_names_no_code() -> None:
+    found = Scripted(headers={**STORED.headers, "last-modified": MODIFIED})
+    async with scripted([Scripted(status=400), found]) as (bucket, _):
+        assert (await bucket.find("k")).etag == "a" * 32
+
+
 async def test_deletion_is_repeated_without_etags_when_the_server_does_not_understand_them() -> None:
     async with scripted([error("MalformedXML"), DELETED]) as (bucket, seen):
         for _ in range(2):

@@ -9,6 +9,7 @@ import pytest
 from dwd.base.errors import Conflict, DwError
 from dwd.objects.s3client.core.answers import read_versions
 from dwd.objects.s3client.core.requests import content_md5
+from dwd.objects.s3client.core.retry_policy import UNKNOWN_TRIES_MAX
 from dwd.objects.s3client.probe import MemoryFeatures
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.values import Precondition
@@ -67,8 +68,8 @@ async def test_stored_bytes_are_asked_for_when_the_server_unpacks_them() -> None
 
 async def test_probe_is_kept_only_when_its_answers_were_understood() -> None:
     """Source: Garage 2.2 ignores conditions, as TestGarage shows. The proxy's 400 is made up."""
-    lacking = error("NotImplemented", status=501)
-    answers = [STORED, Scripted(status=400), *[STORED] * 4, lacking, STORED, lacking, lacking, Scripted(status=204)]
+    lacking, unclear = error("NotImplemented", status=501), [Scripted(status=400)] * UNKNOWN_TRIES_MAX
+    answers = [STORED, *unclear, *[STORED] * 4, lacking, STORED, lacking, lacking, Scripted(status=204)]
     async with scripted(answers, store=MemoryFeatures()) as (bucket, seen):
         assert await code_of(bucket.detect_features("a/"), DwError) == "remote.refused"
         assert await bucket.detect_features("a/") == await bucket.detect_features("b/") == frozenset()
