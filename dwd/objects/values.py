@@ -195,7 +195,7 @@ class Deletion:
     marker: bool = False
 
 
-@frozen
+@fast_dataclass
 class VersionInfo:
     """One version of a listing. A delete marker has neither size nor etag."""
 

@@ -10,9 +10,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 from time import thread_time
-from typing import Any
+from typing import Any, cast
 
 import apsw
 
@@ -24,6 +25,7 @@ from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
+from dwd.meta.core.shard.queries import ListAnswer, ListObjects
 from dwd.meta.core.shard.replication.queries import ChangedShares, ListChangedShares
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
@@ -36,6 +38,7 @@ from dwd.raft.core.types import ZERO_INDEX
 
 THREADS = 2
 """The threads for long queries, shared by all groups of a node."""
+SHORT_LISTING_ENTRIES = 4
 _LONG = (*shard_answer.LONG, *trail_read.LONG, CountRows)
 _OF_EVERY_GROUP = (GetLedger, CountRows)
 
@@ -85,17 +88,17 @@ class GroupReader:
                 connection = database.connect_reader(live.path, vfs=self._vfs, guest=live.guest)
                 self._opened = (live.number, connection, SqliteTx(connection))
             _, connection, tx = self._opened
+            # An unfinished statement keeps its read transaction open, which saves a BEGIN and a COMMIT.
+            position = connection.execute("SELECT log_index FROM position")
             try:
-                row = next(connection.execute("BEGIN; SELECT log_index FROM position"), None)
-                if row is None:
+                if (row := next(position, None)) is None:
                     raise Corrupt("meta.no_position", "the database has no recorded log position")
                 self._index = row[0]
                 if row[0] < index_min:
                     raise Unavailable("meta.behind", f"this replica is at index {row[0]}, but {index_min} is required")
                 return work(tx)
             finally:
-                if connection.in_transaction:
-                    connection.execute("COMMIT")
+                position.close()
         except apsw.Error as error:
             raise database.as_dw_error(error, "reading") from error
 
@@ -147,6 +150,8 @@ class Readers:
         """Runs the query: a short one on the event loop, a long one on a thread."""
         if not isinstance(query, _LONG):
             return self._run_metered_query(self._loop_reader, query, index_min)
+        if isinstance(query, ListObjects) and (listing := self._list_if_short(query, index_min)):
+            return cast("A", listing)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
         work = asyncio.get_running_loop().run_in_executor(
             self._threads, self._run_metered_query, reader, query, index_min
@@ -159,6 +164,15 @@ class Readers:
         self._loop_reader.close()
         while self._idle:
             self._idle.pop().close()
+
+    def _list_if_short(self, query: ListObjects, index_min: LogIndex) -> ListAnswer | None:
+        """Answers on the event loop if the listing has only a few entries, as when a client looks for a folder."""
+        began, limit = thread_time(), min(query.limit, SHORT_LISTING_ENTRIES)
+        listing = self._loop_reader.answer(replace(query, limit=limit), index_min=index_min)
+        if listing.truncated and limit < query.limit:
+            return None
+        self._meter.record_query(self._group, query, thread_time() - began)
+        return listing
 
     def _run_metered_query[A](self, reader: GroupReader, query: Query[A], index_min: LogIndex) -> A:
         began = thread_time()

@@ -14,7 +14,7 @@ import structlog
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
-from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.base.limits import COMMAND_BYTES_MAX
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.types import Configuration, ConfigurationChange, JointChange, Member, Role, SnapshotMeta
@@ -256,7 +256,8 @@ class Host(HostView):
         replica = self._require_replica(group)
         if replica.quarantined is not None:
             raise make_quarantined_error(group)
-        if not self._engine.pulse.is_quiet and replica.try_read_at_once():
+        # The engine must see a read of any other group, to resume its ticks.
+        if (group == CONTROL_GROUP or not self._engine.pulse.is_quiet) and replica.try_read_at_once():
             index = replica.applier.applied
             self._reads_at_once += 1
             if self._reads_at_once % READS_PER_TURN == 0:

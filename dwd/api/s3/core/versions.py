@@ -148,7 +148,8 @@ def _render_version(entry: VersionInfo, escape_name: Callable[[str], str], extra
     info = entry.object
     shared = (
         f"<Key>{escape_name(info.key)}</Key>{element('VersionId', info.version or 'null')}"
-        f"{element('IsLatest', entry.latest)}<LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
+        f"<IsLatest>{'true' if entry.latest else 'false'}</IsLatest>"
+        f"<LastModified>{iso_date(info.modified_unix_ms)}</LastModified>"
     )
     if entry.marker:
         return f"<DeleteMarker>{shared}{extra_xml}</DeleteMarker>"

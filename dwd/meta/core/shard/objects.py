@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import BlockId, LogIndex, Stamp
 from dwd.base.notifications import Event
-from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
+from dwd.base.versions import CURRENT, NULL_VERSION, UNLOCKED, Lock, LockMode
 from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.drain import release_manifest
@@ -93,7 +92,9 @@ def decode_existing_object(row: Row) -> Present:
     )
 
 
-def decode_object_row(row: Row, *, version: int = CURRENT, latest: bool = False) -> ObjectRow:
+def decode_object_row(
+    row: Row, *, version: int = CURRENT, latest: bool = False, marker: bool = False, lock: Lock = UNLOCKED
+) -> ObjectRow:
     """Decodes a row of COLUMNS."""
     return ObjectRow(
         bucket=row[0],
@@ -109,7 +110,9 @@ def decode_object_row(row: Row, *, version: int = CURRENT, latest: bool = False)
         inline_bytes=row[10],
         sealing=row[13],
         version=version,
+        marker=marker,
         latest=latest,
+        lock=lock,
     )
 
 
@@ -123,13 +126,9 @@ def listing_entry_size(row: Row) -> int:
 
 def decode_version_row(row: Row, *, latest: bool = False) -> ObjectRow:
     """Decodes a row of VERSION_COLUMNS."""
-    return replace(
-        decode_object_row(row),
-        version=NULL_VERSION if row[14] else row[4],
-        marker=bool(row[15]),
-        latest=latest,
-        lock=Lock(mode=LockMode(row[16]), until_unix_ms=row[17], hold=bool(row[18])),
-    )
+    lock = Lock(mode=LockMode(row[16]), until_unix_ms=row[17], hold=bool(row[18])) if any(row[16:19]) else UNLOCKED
+    version = NULL_VERSION if row[14] else row[4]
+    return decode_object_row(row, version=version, latest=latest, marker=bool(row[15]), lock=lock)
 
 
 def check_precondition(precondition: Precondition, present: Present | None) -> None:
