@@ -1,8 +1,8 @@
-"""Commits a client's write. In a federation, the bucket's deciding region must first permit a conditional one."""
+"""Commits a write. In a federation, the bucket's deciding region must first permit a conditional one."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 
 from dwd.base import gates
@@ -54,13 +54,36 @@ def reserve_and_commit[T](
     if not _needs_reservation(context, row, precondition):
         return commit(None)
     writes = require_port(context.regions.conditional_writes)
-    return writes.write(row, key, shard_precondition(precondition), commit, deadline=deadline)
+    conditions = {key: shard_precondition(precondition)}
+    return writes.write(row, conditions, lambda reservations: commit(reservations[key]), deadline=deadline)
+
+
+def reserve_keys_and_commit[T](
+    context: Context,
+    row: BucketRow,
+    keys: Collection[str],
+    commit: Callable[[Mapping[str, Reservation]], Awaitable[T]],
+    *,
+    deadline: float,
+) -> Awaitable[T]:
+    """Works like `reserve_and_commit`, for a job's command that checks by itself whether its keys have changed.
+
+    The shard then knows every conditional write of these keys that another region has acknowledged.
+    """
+    if not (keys and _has_rival_regions(context, row)):
+        return commit({})
+    writes = require_port(context.regions.conditional_writes)
+    return writes.write(row, dict.fromkeys(keys, _UNCONDITIONAL), commit, deadline=deadline)
 
 
 def _needs_reservation(context: Context, row: BucketRow, precondition: Precondition) -> bool:
-    """Returns whether a writer in another region could race with this one. A strong bucket votes on each write."""
     if not (precondition.if_match or precondition.if_none_match) or precondition.is_regional:
         return False
+    return _has_rival_regions(context, row)
+
+
+def _has_rival_regions(context: Context, row: BucketRow) -> bool:
+    """Returns whether a writer in another region could race with this one. A strong bucket votes on each write."""
     view = context.meta.view
     return (
         (federation := view.federation()) is not None

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Protocol, runtime_checkable
 
@@ -203,13 +203,12 @@ class ConditionalWrites(Protocol):
     async def write[T](
         self,
         row: BucketRow,
-        key: str,
-        condition: Precondition,
-        commit: Callable[[Reservation], Awaitable[T]],
+        conditions: Mapping[str, Precondition],
+        commit: Callable[[Mapping[str, Reservation]], Awaitable[T]],
         *,
         deadline: float,
     ) -> T:
-        """Brings the key up to date, and calls `commit` with a reservation, which its command must carry.
+        """Brings the keys up to date, and calls `commit` with their reservations, which its one command must carry.
 
         It calls `commit` again if that raises Conflict geo.reservation_lost. Besides the other errors of `commit`, it
         raises Conflict objects.precondition_failed, and Unavailable geo.undecided if nothing was written.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import groupby
@@ -18,8 +18,10 @@ from dwd.base.writers import Writer, add_writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import Precondition, Reversion, RevertKeys
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
+from dwd.objects.conditional import reserve_keys_and_commit
 from dwd.objects.context import Context, lock_for
 from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
 from dwd.objects.expiration import is_expiring
@@ -160,13 +162,15 @@ async def _copy_hidden_version(
         reversions=(reversion,),
     )
 
-    async def commit() -> int:
-        return (await meta.shard(meta.view.group_of(bucket.name, row.key), command, deadline=deadline)).count
+    async def commit(reservations: Mapping[str, Reservation]) -> int:
+        async def send() -> int:
+            group = meta.view.group_of(bucket.name, row.key)
+            return (await meta.shard(group, command.with_reservations(reservations), deadline=deadline)).count
+
+        return await context.gate.write(lambda: meta.retry_on_wrong_shard(send, deadline=deadline), deadline=deadline)
 
     try:
-        count = await context.gate.write(
-            lambda: meta.retry_on_wrong_shard(commit, deadline=deadline), deadline=deadline
-        )
+        count = await reserve_keys_and_commit(context, bucket, (row.key,), commit, deadline=deadline)
     except Conflict as error:
         raise Unavailable(error.code, error.message) if error.code == "meta.bucket_stale" else error from None
     if not count:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -15,6 +16,7 @@ from dwd.base.replication import SEEDED
 from dwd.base.settings.frameworks import parse_framework_key
 from dwd.base.settings.keys import Level, Scope, split_key
 from dwd.base.units import KIB
+from dwd.base.versions import Versioning
 from dwd.base.writers import CLUSTER, Writer, add_writer, read_writer
 from dwd.meta.core.control.commands import NO_QUOTA, CreateBucket, Holder, SetQuota
 from dwd.meta.core.control.documents import VERSIONING
@@ -23,6 +25,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, Precondition
+from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.records import zero_padded_name
 from dwd.meta.trash.buckets import Configuration, DeletedBucket, DeletedBuckets, Piece
@@ -36,6 +39,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.at_rest import stale_keyring_error
 from dwd.objects.buckets import BUCKET_REMOVER, create_shared_owner
+from dwd.objects.conditional import reserve_keys_and_commit
 from dwd.objects.context import Context, lock_for, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_without_writer
 from dwd.objects.documents import FENCED, MIGRATION
@@ -68,7 +72,7 @@ async def restore_entry(
     else:
         headers, writer = replace(headers, origin=None, lock=None), writer._replace(source=old.modified)
 
-    def build_command(now: BucketRow) -> CopyInsideShard:
+    def build_command(reservation: Reservation | None, now: BucketRow) -> CopyInsideShard:
         return CopyInsideShard(
             bucket=now.name,
             key=old.key,
@@ -81,9 +85,15 @@ async def restore_entry(
             precondition=precondition,
             versioning=now.versioning,
             lock=lock_for(context, now, old.key, headers),
+            reservation=reservation,
         )
 
-    return await propose(context, row, build_command, deadline=deadline, over_quota=over_quota)
+    def commit(reservations: Mapping[str, Reservation]) -> Awaitable[Receipt]:
+        build = partial(build_command, reservations.get(old.key))
+        return propose(context, row, build, deadline=deadline, over_quota=over_quota)
+
+    keys = () if in_place and row.versioning is Versioning.ENABLED else (old.key,)  # an old version hides no write
+    return await reserve_keys_and_commit(context, row, keys, commit, deadline=deadline)
 
 
 async def restore_bucket(context: Context, deleted: DeletedBucket, *, deadline: float) -> BucketRow:

@@ -48,7 +48,7 @@ class Precondition:
     if_match: tuple[str, ...] = ()
     if_none_match: tuple[str, ...] = ()
     is_regional: bool = False
-    """Whether this region checks it alone. The conditions of jobs only guard against overwriting a newer object."""
+    """Whether this region checks it alone. That is safe only for a self-test's condition, which never holds."""
 
 
 NO_CONDITION = Precondition()

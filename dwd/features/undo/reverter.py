@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache, partial
 from itertools import groupby
 
 from dwd.base.errors import Conflict, NotFound, Unavailable
-from dwd.base.ids import Stamp
+from dwd.base.ids import GroupId, Stamp
 from dwd.base.units import KIB
 from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
 from dwd.base.writers import Writer, add_writer
@@ -24,12 +24,13 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import BATCH_MAX, DescribeObject, Reversion, RevertKeys
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.replication.rows import Reservation, Slot
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
 from dwd.objects.class_retention import classification_of, rules_changed_error
+from dwd.objects.conditional import reserve_keys_and_commit
 from dwd.objects.context import lock_for, propose
 from dwd.objects.core.edits import record_undo
 from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
@@ -115,12 +116,20 @@ class Reverter:
                         unversioned=bucket.versioning is Versioning.OFF,
                     )
                     try:
-                        count += (await self._job.shard(group, command)).count
+                        count += await self._commit(group, command)
                     except Conflict as error:
                         if error.code in {TOO_EARLY, "meta.bucket_stale"}:
                             raise Unavailable(error.code, error.message) from error
                         raise
         return count
+
+    async def _commit(self, group: GroupId, command: RevertKeys) -> int:
+        async def commit(reservations: Mapping[str, Reservation]) -> int:
+            return (await self._job.shard(group, command.with_reservations(reservations))).count
+
+        # With versioning, the job has waited for the writes before its timestamp, and later ones stay current.
+        keys = [reversion.key for reversion in command.reversions if command.unversioned]
+        return await reserve_keys_and_commit(self._dr.objects, self._bucket, keys, commit, deadline=self._dr.deadline())
 
     def _build_reversion(self, decision: Decision) -> Reversion:
         source, latest = decision.source, decision.latest.modified if decision.latest else Stamp(0)

@@ -81,7 +81,7 @@ from dwd.meta.core.shard.resharding.commands import (
     RestoreBlocks,
 )
 from dwd.meta.core.shard.restore import trackers
-from dwd.meta.core.shard.restore.commands import PlacingCommand
+from dwd.meta.core.shard.restore.commands import PlaceVersions, PlacingCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
 from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.core.versions import OLDEST
@@ -136,12 +136,20 @@ _WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket,
 
 def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
-    if getattr(command, "reservation", None) is not None:
+    if _has_reservation(command):
         return gates.RESERVATIONS
     if isinstance(command, _WITH_LATER_FIELDS) and (version := _find_version_of_fields(command)):
         return version
     since = SINCE.get(type(command), OLDEST)
     return max(since, answers.VERSION) if once else since
+
+
+def _has_reservation(command: object) -> bool:
+    if type(command) is PlaceVersions:
+        return any(each.reservation for each in command.placements)
+    if type(command) is RevertKeys:
+        return any(each.reservation for each in command.reversions)
+    return getattr(command, "reservation", None) is not None
 
 
 def _find_version_of_fields(command: object) -> int | None:

@@ -108,11 +108,7 @@ class Copier:
 
         Raises Conflict remote.changed if either has changed, Conflict remote.archived, Corrupt and the buckets' errors.
         """
-        precondition = (
-            Precondition(if_none_match=("*",), is_regional=True)
-            if there is None
-            else Precondition(if_match=(there.etag,), is_regional=True)
-        )
+        precondition = Precondition(if_none_match=("*",)) if there is None else Precondition(if_match=(there.etag,))
         parts = etag_part_count(wanted.etag)
         if not wanted.size or (not parts and wanted.size <= PUT_BYTES_MAX):
             if await self._copy_whole(wanted, precondition):

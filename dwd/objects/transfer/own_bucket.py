@@ -167,7 +167,7 @@ class OwnBucket:
         undeleted = []
         for entry in objects:
             await self.require_same()
-            condition = Precondition(if_match=(entry.etag,), is_regional=True) if entry.etag else NO_CONDITION
+            condition = Precondition(if_match=(entry.etag,)) if entry.etag else NO_CONDITION
             try:
                 _ = await self._objects.delete(
                     TRANSFER, self.name, entry.key, precondition=condition, deadline=self._new_deadline()

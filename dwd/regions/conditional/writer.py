@@ -8,7 +8,7 @@ more: it fetches that change first, so that a client whose condition fails can r
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 
 from dwd.base import backoff
@@ -44,6 +44,8 @@ GRACE_SECONDS = 1.0
 WINNER_SECONDS = 3.0
 """How long a write whose condition has failed waits for the winner's bytes, before it answers without them."""
 AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.02, 0.5
+KEYS_AT_ONCE = 64
+"""How many keys of a job's batch are reserved together. They share their round trip and their Raft commits."""
 NO_RESERVATION = Reservation(dot=NO_DOT, base=NO_DOT)
 """Permits no write. The shard then answers with the condition's error, or with the receipt of a retried request."""
 _NEVER_REVOKED = Stamp(DISPLACED)
@@ -61,23 +63,31 @@ class ConditionalWriter:
     async def write[T](
         self,
         row: BucketRow,
-        key: str,
-        condition: Precondition,
-        commit: Callable[[Reservation], Awaitable[T]],
+        conditions: Mapping[str, Precondition],
+        commit: Callable[[Mapping[str, Reservation]], Awaitable[T]],
         *,
         deadline: float,
     ) -> T:
         until = min(self._context.clock.monotonic() + HOLD_SECONDS_MAX, deadline - COMMIT_SECONDS)
-        request = _Request(self._context, self._links, self._decider, row, key, condition, until)
+        requests = {
+            key: _Request(self._context, self._links, self._decider, row, key, condition, until)
+            for key, condition in conditions.items()
+        }
+        reservations: dict[str, Reservation] = {}
+
+        async def reserve(key: str) -> None:
+            if lost := reservations.get(key):
+                requests[key].settled = lost.dot
+                await requests[key].pause()
+            reservations[key] = await requests[key].reserve()
+
         while True:
-            reservation = await request.reserve()
+            await for_each_concurrent(requests, reserve, at_once=min(len(requests), KEYS_AT_ONCE))
             try:
-                return await commit(reservation)
+                return await commit(reservations)
             except Conflict as error:
                 if error.code != RESERVATION_LOST:
                     raise
-            request.settled = reservation.dot
-            await request.pause()
 
 
 class _Request:

@@ -46,7 +46,7 @@ from dwd.objects.lifecycle.executor import _build_move
 from dwd.objects.new_objects import encode_access
 from dwd.objects.restore import build_restore_command
 from dwd.objects.setting_history import CHANGES_MAX, SettingChange, trim_history
-from dwd.objects.values import Caller, CopySource, ObjectHeaders
+from dwd.objects.values import Caller, CopySource, ObjectHeaders, Precondition
 from dwd.objects.versions import build_description
 from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.dr_node import backup_kinds, dr_node
@@ -555,6 +555,25 @@ async def test_region_that_lacks_the_earlier_version_receives_the_data(tmp_path)
         world.wires.heal()
         await world.converge()
         assert await read_all(eu, BUCKET) == await read_all(us, BUCKET) == wanted
+
+
+@pytest.mark.slow
+async def test_undo_without_versioning_keeps_another_regions_conditional_write(tmp_path, monkeypatch):
+    monkeypatch.setattr("dwd.regions.conditional.writer.GRACE_SECONDS", 0)
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        await write(eu, OTHER, BUCKET, taken=b"good", undone=b"good")
+        since = await now()
+        await write(eu, THIEF, BUCKET, taken=None, undone=None)
+        await world.converge()
+
+        async def take_key(_command):
+            if await us.get("taken") is None:
+                await us.put("taken", b"client", precondition=Precondition(if_none_match=("*",)))
+
+        await RegionJob.run(eu, take_key, since=since, access_key="leaked", force=True)
+        await world.converge()
+        assert await read_all(eu, BUCKET) == await read_all(us, BUCKET) == {"taken": b"client", "undone": b"good"}
 
 
 async def destroy(site, caller, row):

@@ -11,7 +11,7 @@ If the repository cannot supply that version, a delete marker stands in for it.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from dataclasses import replace
 from typing import Protocol
@@ -22,7 +22,7 @@ from dwd.base.errors import Conflict, Corrupt, DwError, Unavailable
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
 from dwd.base.units import MIB
-from dwd.base.versions import CURRENT, LATEST, Versioning
+from dwd.base.versions import CURRENT, LATEST, NULL_VERSION, Versioning
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
 from dwd.features.backup.repository.core.damage import is_repository_damage
 from dwd.features.backup.restore.core.items import Chooser, Item, iter_block_offsets, split_by_size
@@ -34,7 +34,7 @@ from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED, MEMBERS_MAX
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.replication.commands import StageRemote
 from dwd.meta.core.shard.replication.queries import GetArrived
-from dwd.meta.core.shard.replication.rows import Content
+from dwd.meta.core.shard.replication.rows import Content, Reservation
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.restore.commands import (
     PLACEMENTS_MAX,
@@ -45,6 +45,7 @@ from dwd.meta.core.shard.restore.commands import (
 )
 from dwd.meta.jobs.kinds import LeaseLost
 from dwd.objects.at_rest import encryption_context
+from dwd.objects.conditional import reserve_keys_and_commit
 from dwd.objects.core.headers import decode_if_extended
 from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.replication import payload_codec
@@ -143,7 +144,7 @@ class VersionWriter:
     async def _write_versions(self, due: Sequence[Due], *, repairs: bool = False) -> None:
         if not due:
             return
-        row, placements = self._row, list[VersionPlacement]()
+        placements = list[VersionPlacement]()
         small, large = list[Due](), list[Due]()
         for item, over in due:
             if not item.saved.blocks:
@@ -164,22 +165,33 @@ class VersionWriter:
             await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(large, prepare)
             if self.unreadable:
                 placements += await self._hide_older_versions(due)
-            if not placements:
-                return
+            if repairs:
+                placements = [replace(placed, repairs=True) for placed in placements]
+            if placements:
+                await self._commit_placements(due[0][0], placements)
+        finally:
+            if self._uncommitted:
+                self._dr.objects.blocks.discard(list(self._uncommitted))
+                self._uncommitted.clear()
+
+    async def _commit_placements(self, first: Item, placements: Sequence[VersionPlacement]) -> None:
+        row = self._row
+
+        async def commit(reservations: Mapping[str, Reservation]) -> None:
             command = PlaceVersions(
                 job=self._source.job,
                 bucket=row.name,
                 bucket_epoch=row.epoch,
                 versioning=row.versioning,
-                placements=tuple(replace(placed, repairs=True) for placed in placements)
-                if repairs
-                else tuple(placements),
+                placements=tuple(
+                    replace(placed, reservation=held) if (held := reservations.get(placed.slot.key)) else placed
+                    for placed in placements
+                ),
             )
-            await self._commit(due[0][0], command, {placed.block for placed in placements if placed.block})
-        finally:
-            if self._uncommitted:
-                self._dr.objects.blocks.discard(list(self._uncommitted))
-                self._uncommitted.clear()
+            await self._commit(first, command, {placed.block for placed in placements if placed.block})
+
+        keys = {placed.slot.key for placed in placements if _may_replace_write(placed, row.versioning)}
+        await reserve_keys_and_commit(self._dr.objects, row, keys, commit, deadline=self._dr.deadline())
 
     @contextmanager
     def _skipping_damage(self, item: Item) -> Iterator[None]:
@@ -352,6 +364,12 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
 async def fetch_saved_block(source: Source, block: SavedBlock, version: SavedVersion | None = None) -> Piece:
     """Reads a block of a version from the repository. Raises Corrupt, and whatever the repository's storage raises."""
     return _make_piece(block, await source.view.read_block_of(version, block))
+
+
+def _may_replace_write(placed: VersionPlacement, versioning: Versioning) -> bool:
+    """Returns whether the version would win over a client's write that has not arrived from another region."""
+    shares_slot = placed.slot.name == NULL_VERSION and versioning is not Versioning.ENABLED
+    return bool(placed.over or shares_slot) and not placed.repairs
 
 
 def _measure_block(due: Due) -> int:

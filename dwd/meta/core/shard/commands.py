@@ -10,7 +10,8 @@ then read the bucket again and retry. While the bucket is being deleted, the sha
 
 from __future__ import annotations
 
-from dataclasses import field
+from collections.abc import Mapping
+from dataclasses import field, replace
 
 from dwd.base import gates
 from dwd.base.blocks import BundleMember, StoredBlock
@@ -550,6 +551,7 @@ class Reversion:
     lock: Lock = UNLOCKED
     trashed: TrashSource | None = None
     """The entry that has the source. If it returns in place, only `key` matters besides."""
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -557,7 +559,7 @@ class RevertKeys:
     """Adds a version with the timestamp `stamp` to each of up to BATCH_MAX keys.
 
     Keys that have changed are skipped, and Receipt.count is the number of the others. Fails with Unavailable
-    meta.clock_behind until the shard's time has passed `stamp`.
+    meta.clock_behind until the shard's time has passed `stamp`, or with Conflict geo.reservation_lost.
     """
 
     job: JobId
@@ -567,6 +569,11 @@ class RevertKeys:
     reversions: tuple[Reversion, ...]
     unversioned: bool = False
     """Whether versioning is off. Objects are then replaced or deleted. Otherwise no version is removed."""
+
+    def with_reservations(self, by_key: Mapping[str, Reservation]) -> RevertKeys:
+        if not by_key:
+            return self
+        return replace(self, reversions=tuple(replace(due, reservation=by_key.get(due.key)) for due in self.reversions))
 
 
 # Commands that reference data that is already stored.

@@ -186,6 +186,7 @@ def _restore_from_trash(shard: Shard, command: CopyInsideShard, source: TrashSou
     else:
         objects.check_precondition(command.precondition, old)
         quotas.check(shard, bucket, key, size, old, command.versioning, command.room)
+    reservations.check(shard, bucket, command.key, command.reservation)
 
     new = restore.reuse(shard, bucket, key, source.created, source.entry, headers)
     if new is None:

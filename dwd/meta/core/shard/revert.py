@@ -7,7 +7,7 @@ from dwd.base.versions import LATEST, NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
-from dwd.meta.core.shard.replication import local_writes, slots
+from dwd.meta.core.shard.replication import local_writes, reservations, slots
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
 from dwd.meta.core.shard.state import Shard, check_metadata
@@ -21,8 +21,10 @@ def revert_keys(shard: Shard, command: RevertKeys, at: At) -> Receipt:
     if len(command.reversions) > min(BATCH_MAX, PLACEMENTS_MAX):
         raise InvalidArgument("meta.limit", f"at most {BATCH_MAX} keys are reverted at a time")
     for reversion in command.reversions:
-        shard.check_local_write(command.bucket, reversion.key.encode(), command.bucket_epoch)
+        shard.check_local_write(command.bucket, key := reversion.key.encode(), command.bucket_epoch)
         check_metadata(size=0, etag="", headers=reversion.headers, checksum="")
+        if reversion.reservation and _read_latest_stamp(shard, command.bucket, key) == reversion.latest:
+            reservations.check(shard, command.bucket, reversion.key, reversion.reservation)
     if command.stamp >= at.stamp:
         raise Unavailable("meta.clock_behind", "a shard's time is behind that of the undo", hint="check the clocks")
     shard.trackers.placing = command.job

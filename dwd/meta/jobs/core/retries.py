@@ -19,6 +19,7 @@ _OUTAGE_CODES = (
     "meta.",
     "raft.",
     "rpc.",
+    "geo.undecided",
     "objects.kms_unavailable",
     "remote.unreachable",
     "remote.keys_expired",

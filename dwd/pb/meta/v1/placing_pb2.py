@@ -27,7 +27,7 @@ from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/placing.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"8\n\tOpenVigil\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\"\x19\n\nCloseVigil\x12\x0b\n\x03job\x18\x01 \x01(\x03\"B\n\nStageSaved\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\'\n\x05piece\x18\x02 \x01(\x0b\x32\x18.dwd.meta.v1.StageRemote\"\x94\x02\n\x10VersionPlacement\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12\x13\n\x06inline\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\'\n\x05\x62lock\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\x12\x15\n\rstorage_class\x18\x05 \x01(\t\x12\x0c\n\x04over\x18\x06 \x01(\x03\x12\x0f\n\x07repairs\x18\x07 \x01(\x08\x12.\n\x06member\x18\x08 \x01(\x0b\x32\x19.dwd.meta.v1.BundleMemberH\x01\x88\x01\x01\x42\t\n\x07_inlineB\t\n\x07_member\"\xa2\x01\n\rPlaceVersions\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12+\n\nversioning\x18\x04 \x01(\x0e\x32\x17.dwd.meta.v1.Versioning\x12\x31\n\nplacements\x18\x05 \x03(\x0b\x32\x1d.dwd.meta.v1.VersionPlacement\"B\n\rSoughtVersion\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x10\n\x08modified\x18\x02 \x01(\x03\"\xb3\x01\n\x10InspectedVersion\x12\x0f\n\x07touched\x18\x01 \x01(\x08\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12\x0c\n\x04name\x18\x03 \x01(\x03\x12\x0f\n\x07\x65\x61rlier\x18\x04 \x01(\x08\x12\x13\n\x06inline\x18\x05 \x01(\x0cH\x00\x88\x01\x01\x12(\n\x06\x62locks\x18\x06 \x03(\x0b\x32\x18.dwd.meta.v1.PlacedBlockB\t\n\x07_inline\"a\n\x10InspectionAnswer\x12,\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x1d.dwd.meta.v1.InspectedVersion\x12\x10\n\x08watching\x18\x02 \x01(\x08\x12\r\n\x05noted\x18\x03 \x01(\x03\"~\n\x0fInspectVersions\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12*\n\x06sought\x18\x03 \x03(\x0b\x32\x1a.dwd.meta.v1.SoughtVersion\x12\r\n\x05whole\x18\x04 \x01(\x08\x12\x13\n\x0b\x63ount_up_to\x18\x05 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/meta/v1/placing.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"8\n\tOpenVigil\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\"\x19\n\nCloseVigil\x12\x0b\n\x03job\x18\x01 \x01(\x03\"B\n\nStageSaved\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\'\n\x05piece\x18\x02 \x01(\x0b\x32\x18.dwd.meta.v1.StageRemote\"\xd8\x02\n\x10VersionPlacement\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12\x13\n\x06inline\x18\x03 \x01(\x0cH\x00\x88\x01\x01\x12\'\n\x05\x62lock\x18\x04 \x01(\x0b\x32\x18.dwd.meta.v1.StoredBlock\x12\x15\n\rstorage_class\x18\x05 \x01(\t\x12\x0c\n\x04over\x18\x06 \x01(\x03\x12\x0f\n\x07repairs\x18\x07 \x01(\x08\x12.\n\x06member\x18\x08 \x01(\x0b\x32\x19.dwd.meta.v1.BundleMemberH\x01\x88\x01\x01\x12\x32\n\x0breservation\x18\t \x01(\x0b\x32\x18.dwd.meta.v1.ReservationH\x02\x88\x01\x01\x42\t\n\x07_inlineB\t\n\x07_memberB\x0e\n\x0c_reservation\"\xa2\x01\n\rPlaceVersions\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x14\n\x0c\x62ucket_epoch\x18\x03 \x01(\x03\x12+\n\nversioning\x18\x04 \x01(\x0e\x32\x17.dwd.meta.v1.Versioning\x12\x31\n\nplacements\x18\x05 \x03(\x0b\x32\x1d.dwd.meta.v1.VersionPlacement\"B\n\rSoughtVersion\x12\x1f\n\x04slot\x18\x01 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\x12\x10\n\x08modified\x18\x02 \x01(\x03\"\xb3\x01\n\x10InspectedVersion\x12\x0f\n\x07touched\x18\x01 \x01(\x08\x12%\n\x07\x63ontent\x18\x02 \x01(\x0b\x32\x14.dwd.meta.v1.Content\x12\x0c\n\x04name\x18\x03 \x01(\x03\x12\x0f\n\x07\x65\x61rlier\x18\x04 \x01(\x08\x12\x13\n\x06inline\x18\x05 \x01(\x0cH\x00\x88\x01\x01\x12(\n\x06\x62locks\x18\x06 \x03(\x0b\x32\x18.dwd.meta.v1.PlacedBlockB\t\n\x07_inline\"a\n\x10InspectionAnswer\x12,\n\x05\x66ound\x18\x01 \x03(\x0b\x32\x1d.dwd.meta.v1.InspectedVersion\x12\x10\n\x08watching\x18\x02 \x01(\x08\x12\r\n\x05noted\x18\x03 \x01(\x03\"~\n\x0fInspectVersions\x12\x0b\n\x03job\x18\x01 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12*\n\x06sought\x18\x03 \x03(\x0b\x32\x1a.dwd.meta.v1.SoughtVersion\x12\r\n\x05whole\x18\x04 \x01(\x08\x12\x13\n\x0b\x63ount_up_to\x18\x05 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -41,15 +41,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_STAGESAVED']._serialized_start=205
   _globals['_STAGESAVED']._serialized_end=271
   _globals['_VERSIONPLACEMENT']._serialized_start=274
-  _globals['_VERSIONPLACEMENT']._serialized_end=550
-  _globals['_PLACEVERSIONS']._serialized_start=553
-  _globals['_PLACEVERSIONS']._serialized_end=715
-  _globals['_SOUGHTVERSION']._serialized_start=717
-  _globals['_SOUGHTVERSION']._serialized_end=783
-  _globals['_INSPECTEDVERSION']._serialized_start=786
-  _globals['_INSPECTEDVERSION']._serialized_end=965
-  _globals['_INSPECTIONANSWER']._serialized_start=967
-  _globals['_INSPECTIONANSWER']._serialized_end=1064
-  _globals['_INSPECTVERSIONS']._serialized_start=1066
-  _globals['_INSPECTVERSIONS']._serialized_end=1192
+  _globals['_VERSIONPLACEMENT']._serialized_end=618
+  _globals['_PLACEVERSIONS']._serialized_start=621
+  _globals['_PLACEVERSIONS']._serialized_end=783
+  _globals['_SOUGHTVERSION']._serialized_start=785
+  _globals['_SOUGHTVERSION']._serialized_end=851
+  _globals['_INSPECTEDVERSION']._serialized_start=854
+  _globals['_INSPECTEDVERSION']._serialized_end=1033
+  _globals['_INSPECTIONANSWER']._serialized_start=1035
+  _globals['_INSPECTIONANSWER']._serialized_end=1132
+  _globals['_INSPECTVERSIONS']._serialized_start=1134
+  _globals['_INSPECTVERSIONS']._serialized_end=1260
 # @@protoc_insertion_point(module_scope)

@@ -100,6 +100,7 @@ class VersionPlacement(_message.Message):
     OVER_FIELD_NUMBER: _builtins.int
     REPAIRS_FIELD_NUMBER: _builtins.int
     MEMBER_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     inline: _builtins.bytes
     storage_class: _builtins.str
     over: _builtins.int
@@ -112,6 +113,8 @@ class VersionPlacement(_message.Message):
     def block(self) -> _shard_pb2.StoredBlock: ...
     @_builtins.property
     def member(self) -> _shard_pb2.BundleMember: ...
+    @_builtins.property
+    def reservation(self) -> _shard_pb2.Reservation: ...
     def __init__(
         self,
         *,
@@ -123,19 +126,24 @@ class VersionPlacement(_message.Message):
         over: _builtins.int = ...,
         repairs: _builtins.bool = ...,
         member: _shard_pb2.BundleMember | None = ...,
+        reservation: _shard_pb2.Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "slot", b"slot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "_reservation", b"_reservation", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "reservation", b"reservation", "slot", b"slot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "over", b"over", "repairs", b"repairs", "slot", b"slot", "storage_class", b"storage_class"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "_reservation", b"_reservation", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "over", b"over", "repairs", b"repairs", "reservation", b"reservation", "slot", b"slot", "storage_class", b"storage_class"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015
     _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
     _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inline) -> _WhichOneofReturnType__inline | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__member) -> _WhichOneofReturnType__member | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___VersionPlacement: _TypeAlias = VersionPlacement  # noqa: Y015
 

@@ -3318,6 +3318,7 @@ class Reversion(_message.Message):
     SOURCE_SEEN_FIELD_NUMBER: _builtins.int
     LOCK_FIELD_NUMBER: _builtins.int
     TRASHED_FIELD_NUMBER: _builtins.int
+    RESERVATION_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     latest: _builtins.int
     headers: _builtins.bytes
@@ -3327,6 +3328,8 @@ class Reversion(_message.Message):
     def lock(self) -> Global___Lock: ...
     @_builtins.property
     def trashed(self) -> Global___TrashSource: ...
+    @_builtins.property
+    def reservation(self) -> Global___Reservation: ...
     def __init__(
         self,
         *,
@@ -3337,12 +3340,15 @@ class Reversion(_message.Message):
         source_seen: _builtins.int = ...,
         lock: Global___Lock | None = ...,
         trashed: Global___TrashSource | None = ...,
+        reservation: Global___Reservation | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["lock", b"lock", "trashed", b"trashed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_reservation", b"_reservation", "lock", b"lock", "reservation", b"reservation", "trashed", b"trashed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["headers", b"headers", "key", b"key", "latest", b"latest", "lock", b"lock", "source", b"source", "source_seen", b"source_seen", "trashed", b"trashed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_reservation", b"_reservation", "headers", b"headers", "key", b"key", "latest", b"latest", "lock", b"lock", "reservation", b"reservation", "source", b"source", "source_seen", b"source_seen", "trashed", b"trashed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__reservation: _TypeAlias = _typing.Literal["reservation"]  # noqa: Y015
+    _WhichOneofArgType__reservation: _TypeAlias = _typing.Literal["_reservation", b"_reservation"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reservation) -> _WhichOneofReturnType__reservation | None: ...
 
 Global___Reversion: _TypeAlias = Reversion  # noqa: Y015
 

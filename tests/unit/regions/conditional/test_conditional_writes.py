@@ -115,7 +115,7 @@ async def test_a_conditional_write_takes_one_request_and_others_take_none(three:
     eu, us, _ = three.sites
     await eu.put("decided-here", b"1", precondition=ABSENT)
     written = await us.put("k", b"not replicated")
-    await us.put("job", b"1", precondition=replace(ABSENT, is_regional=True))
+    await us.put("self-test", b"1", precondition=replace(ABSENT, is_regional=True))
     assert list_requests(three) == []
     assert await outcome(us.put("k", b"2", precondition=ABSENT)) == "objects.precondition_failed"
     await us.put("k", os.urandom(BLOCK_BYTES + 1), precondition=Precondition(if_match=(written.etag,)))

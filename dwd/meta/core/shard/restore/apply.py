@@ -23,7 +23,7 @@ from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, is_hid
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
 from dwd.meta.core.shard.queries import HeadObject
-from dwd.meta.core.shard.replication import inbound, local_writes, slots, version_notes
+from dwd.meta.core.shard.replication import inbound, local_writes, reservations, slots, version_notes
 from dwd.meta.core.shard.replication.commands import MergeRemote
 from dwd.meta.core.shard.replication.read import read_version_metadata
 from dwd.meta.core.shard.replication.rows import HERE
@@ -85,6 +85,7 @@ def _restore_versions(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     }
     for number, merge in due.items():
         inbound.check(shard, merge, placements[number].content, at)
+        reservations.check(shard, command.bucket, merge.key, placements[number].reservation)
 
     count, shard.trackers.placing = 0, command.job
     changed: set[str] = set()

@@ -15,7 +15,7 @@ from dwd.base.ids import JobId, Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.commands import StageRemote
-from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.replication.rows import Content, Reservation, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NO_TRACKER = "meta.no_vigil"
@@ -83,6 +83,7 @@ class VersionPlacement:
     over: int = 0
     repairs: bool = False
     member: BundleMember | None = None
+    reservation: Reservation | None = None
 
 
 @frozen
@@ -90,7 +91,8 @@ class PlaceVersions:
     """Restores versions, skipping those that already exist or that clients changed meanwhile.
 
     The blocks of skipped versions are garbage collected. Receipt.count is the number restored. Fails with
-    InvalidArgument, Conflict meta.no_vigil, Busy geo.content_needed or Unavailable restore.clock_behind.
+    InvalidArgument, Conflict meta.no_vigil or geo.reservation_lost, Busy geo.content_needed or Unavailable
+    restore.clock_behind.
     """
 
     job: JobId

@@ -243,3 +243,18 @@ async def test_loss_is_answered_while_paused_and_concerns_only_its_keys(site, re
     regions.world.wires.cut("eu", "us", "ap")
     assert [await us.try_get(key) for key in ("b", "k", "m", "n")] == [None, NOT_HERE_YET, NOT_HERE_YET, None]
     assert (await listed(us, prefix="z"), await outcome(listed(us))) == (["z"], NOT_HERE_YET)
+
+
+async def test_restore_keeps_a_conditional_write_that_has_not_arrived_from_another_region(site, regions):
+    eu, us = regions.eu, regions.us
+    await save(site, "a", "b")
+    await eu.objects.create_bucket(OWNER, "photos", deadline=soon())
+    await regions.world.converge()
+    regions.is_held = True
+    await us.put("a", b"client", precondition=Precondition(if_none_match=("*",)))
+    async with eu.halted_restore(bucket="photos") as running:
+        pass
+    await eu.proof(running)
+    regions.is_held = False
+    await await_notice(regions, [])
+    assert (await eu.get("a"), await us.get("a"), await listed(us)) == (b"client", b"client", ["a", "b"])
