@@ -2,6 +2,9 @@
 
 import pytest
 
+from dwctl.context import read_cluster
+from dwctl.session import connected
+
 pytestmark = pytest.mark.integration
 
 
@@ -35,3 +38,22 @@ def test_omitted_options_keep_their_values(make_cluster):
     pick("drill schedule corruption daily --zone Europe/Berlin --rto 1h --yes")
     (schedule,) = pick("drill schedule corruption weekly --yes", "schedule")
     assert (schedule["cron"], schedule["zone"], "rto" in schedule["arguments"]) == ("weekly", "Europe/Berlin", True)
+
+    with connected(read_cluster(cluster.root / "cluster.json")) as client:  # as a REST client does
+
+        def set_escalation(**fields):
+            policy = client.change(client.alerts.SetEscalation, client.alerts_pb.EscalationInfo(name="own", **fields))
+            return list(policy.matchers), policy.remind_seconds
+
+        def schedule_drill(**fields):
+            request = client.drills_pb.ScheduleDrillRequest(scenario="corruption", cron="daily", **fields)
+            stored = client.change(client.drills.ScheduleDrill, request).schedule
+            return stored.zone, stored.window_seconds, "rto" in stored.arguments
+
+        steps = [{"channels": ["*"]}]
+        set_escalation(steps=steps, matchers=["rule=NodeDown"], remind_seconds=3600)
+        assert set_escalation(steps=steps) == (["rule=NodeDown"], 3600)
+        assert set_escalation(remind_seconds=0) == (["rule=NodeDown"], 0)
+        assert set_escalation(steps=steps, replace=True) == ([], 0)
+        assert schedule_drill(window_seconds=600) == schedule_drill() == ("Europe/Berlin", 600, True)
+        assert schedule_drill(replace=True) == ("UTC", 0, False)

@@ -189,7 +189,7 @@ def schedule(
     )
     arguments = prepare_job_arguments(KIND, drop_empty(**{**old.arguments, **given}), sink)
     request = client.drills_pb.ScheduleDrillRequest(
-        scenario=scenario, zone=old.zone if zone is None else zone, arguments=arguments
+        scenario=scenario, zone=old.zone if zone is None else zone, arguments=arguments, replace=True
     )
     if cron != "off":
         request.cron, request.window_seconds = cron, old.window_seconds if window is None and old.cron else seconds

@@ -58,8 +58,12 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
         return pb.DrillReportFile(job=report.job, content=content)
 
     async def ScheduleDrill(self, request: pb.ScheduleDrillRequest, context: Context) -> pb.DrillScenario:
-        dr, arguments = self._dr, {**request.arguments, "scenario": request.scenario}
-        arguments = normalize_values(KIND, arguments, self._context.clock.unix_ms())
+        dr, arguments, zone, window_seconds = self._dr, dict(request.arguments), request.zone, request.window_seconds
+        if not request.replace and (old := await schedules(dr).find(SCHEDULES + request.scenario)):
+            arguments, zone = arguments or dict(old.value.arguments), zone or old.value.timetable.zone
+            if not request.HasField("window_seconds"):
+                window_seconds = old.value.timetable.window_seconds
+        arguments = normalize_values(KIND, arguments | {"scenario": request.scenario}, self._context.clock.unix_ms())
         name = f"{SCHEDULES}{parse_spec(arguments).scenario}"
         if not request.cron:
             await schedules(dr).remove(name)
@@ -70,7 +74,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
                 hint="run key-loss manually",
             )
         else:
-            times = Timetable(cron=request.cron, zone=request.zone or "UTC", window_seconds=request.window_seconds)
+            times = Timetable(cron=request.cron, zone=zone or "UTC", window_seconds=window_seconds)
             by = str(peer_of(context))
             await set_schedule(dr, name, kind=KIND, arguments=arguments, timetable=times, asked_by=by)
         return await self._describe_scenario(request.scenario, whole=False)

@@ -84,12 +84,8 @@ class DrillHandler(Handler[DrillEntry]):
             raise InvalidField("", "key-loss needs the escrow key, so it cannot be scheduled", hint="run it manually")
         with attribute_errors_to("schedule"):
             _ = Timetable(cron=wanted.schedule, zone=wanted.zone).next_after(self.context.clock.unix_ms())
-        return [
-            Call(
-                "Drills/ScheduleDrill",
-                {"scenario": name, "cron": wanted.schedule, **wanted.model_dump(exclude={"schedule"})},
-            )
-        ]
+        fields = {"scenario": name, "cron": wanted.schedule, **wanted.model_dump(exclude={"schedule"})}
+        return [Call("Drills/ScheduleDrill", fields | {"replace": True})]
 
     async def plan_removal(self, name: str, current: DrillEntry) -> list[Call]:
         return [Call("Drills/ScheduleDrill", {"scenario": name, "arguments": current.arguments})]

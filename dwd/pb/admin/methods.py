@@ -1294,9 +1294,9 @@ class AdminMethods(ABC):
         'Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those of the repository.\n\nslice: The key range and its progress, as JSON.'
         return self._call('backups', 'Backups', 'ScanForBackup', {'slice': slice}, changing=True)
 
-    def schedule_drill(self, *, scenario: str | None = None, cron: str | None = None, zone: str | None = None, window_seconds: int | None = None, arguments: Mapping[str, str] | None = None) -> drills_pb2.DrillScenario:
-        'Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument.\n\ncron: The schedule, as a cron expression. Empty removes the schedule.\n\nwindow_seconds: A run is skipped if it cannot start within this many seconds of its scheduled time. 0 means no limit.\n\narguments: The arguments for the drill job.'
-        return self._call('drills', 'Drills', 'ScheduleDrill', {'scenario': scenario, 'cron': cron, 'zone': zone, 'window_seconds': window_seconds, 'arguments': arguments}, changing=True)
+    def schedule_drill(self, *, scenario: str | None = None, cron: str | None = None, zone: str | None = None, window_seconds: int | None = None, arguments: Mapping[str, str] | None = None, replace: bool | None = None) -> drills_pb2.DrillScenario:
+        'Sets or removes the schedule of a scenario. Omitted settings keep their values. Errors: NotFound, InvalidArgument.\n\ncron: The schedule, as a cron expression. Empty removes the schedule.\n\nwindow_seconds: A run is skipped if it cannot start within this many seconds of its scheduled time. 0 means no limit.\n\narguments: The arguments for the drill job.\n\nreplace: If true, absent and empty fields clear the stored values.'
+        return self._call('drills', 'Drills', 'ScheduleDrill', {'scenario': scenario, 'cron': cron, 'zone': zone, 'window_seconds': window_seconds, 'arguments': arguments, 'replace': replace}, changing=True)
 
     def schedule_upkeep(self, *, name: str | None = None, work: str | None = None, cron: str | None = None, zone: str | None = None) -> repositories_pb2.RepositoryInfo:
         'Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument.\n\nwork: The task to schedule, with the same values as in UpkeepInfo.\n\ncron: The schedule, as a cron expression. "off" removes the schedule.\n\nzone: The time zone of the schedule. Empty keeps the current one, or means UTC for a new schedule.'
@@ -1370,9 +1370,9 @@ class AdminMethods(ABC):
         'Sets the default compression and encryption for buckets. An empty request changes nothing.\n\nencryption: Either "off" or "on". Empty means no change.'
         return self._call('keys', 'Keys', 'SetDefaults', {'compression': compression, 'encryption': encryption}, changing=True)
 
-    def set_escalation(self, *, name: str | None = None, matchers: Iterable[str] | None = None, steps: Iterable[alerts_pb2.EscalationStep | dict[str, Any]] | None = None, remind_seconds: int | None = None, group_by: Iterable[str] | None = None, built_in: bool | None = None) -> alerts_pb2.EscalationInfo:
-        'Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy.\n\nname: The policy name. The policy "default" is evaluated last.\n\nremind_seconds: The interval between reminders, in seconds. 0 disables reminders.\n\ngroup_by: Labels to group by. Alerts of one rule share an incident unless they differ in one of these labels.'
-        return self._call('alerts', 'Alerts', 'SetEscalation', {'name': name, 'matchers': matchers, 'steps': steps, 'remind_seconds': remind_seconds, 'group_by': group_by, 'built_in': built_in}, changing=True)
+    def set_escalation(self, *, name: str | None = None, matchers: Iterable[str] | None = None, steps: Iterable[alerts_pb2.EscalationStep | dict[str, Any]] | None = None, remind_seconds: int | None = None, group_by: Iterable[str] | None = None, built_in: bool | None = None, replace: bool | None = None) -> alerts_pb2.EscalationInfo:
+        'Adds an escalation policy, or changes the given fields of one. Errors: InvalidArgument, NotFound (channel), Busy.\n\nname: The policy name. The policy "default" is evaluated last.\n\nremind_seconds: The interval between reminders, in seconds. 0 disables reminders.\n\ngroup_by: Labels to group by. Alerts of one rule share an incident unless they differ in one of these labels.\n\nreplace: Only in requests. If true, absent fields and empty lists clear the stored values.'
+        return self._call('alerts', 'Alerts', 'SetEscalation', {'name': name, 'matchers': matchers, 'steps': steps, 'remind_seconds': remind_seconds, 'group_by': group_by, 'built_in': built_in, 'replace': replace}, changing=True)
 
     def set_healing(self, *, pace: str | None = None, exposure_minutes: int | None = None) -> heal_pb2.SetHealingReply:
         'Changes the healing settings of the whole cluster. Errors: InvalidArgument.\n\npace: Either "auto" or a rate limit in bytes per second for each device.'

@@ -69,7 +69,7 @@ ANSWERS = {
         (
             "escalation set own --step chat,mail --step 15m:pager --remind 0s",
             "SetEscalation",
-            pb.EscalationInfo(name="own", steps=STEPS),
+            pb.EscalationInfo(name="own", steps=STEPS, remind_seconds=0, replace=True),
         ),
         ("escalation remove own", "RemoveEscalation", pb.RemoveEscalationRequest(name="own")),
         ("outbox list --channel chat", "ListDeliveries", pb.ListDeliveriesRequest(channel="chat")),

@@ -74,7 +74,7 @@ def test_escalation_policy_changes_only_in_what_is_given(dwctl, node, option, ch
     node.answers["ListEscalations"] = alerts_pb2.ListEscalationsReply(escalations=[old])
     node.answers["SetEscalation"] = alerts_pb2.EscalationInfo()
     assert dwctl("alert", "escalation", "set", "urgent", option).code == 0
-    assert node.asked[-1][1] == alerts_pb2.EscalationInfo(**old | change)
+    assert node.asked[-1][1] == alerts_pb2.EscalationInfo(**old | change, replace=True)
 
 
 def test_drill_schedule_and_canaries_change_only_in_what_is_given(dwctl, node):
@@ -85,7 +85,9 @@ def test_drill_schedule_and_canaries_change_only_in_what_is_given(dwctl, node):
     node.answers |= {"PlanJob": jobs_pb2.JobPlanInfo(), "ScheduleDrill": drills_pb2.DrillScenario()}
     node.answers["SetCanaries"] = drills_pb2.CanaryInfo()
     assert dwctl("drill", "schedule", "full-restore", "weekly", "--rto=", "--yes").code == 0
-    assert node.asked[-1][1] == drills_pb2.ScheduleDrillRequest(**old | {"cron": "weekly", "arguments": kept})
+    assert node.asked[-1][1] == drills_pb2.ScheduleDrillRequest(
+        **old | {"cron": "weekly", "arguments": kept}, replace=True
+    )
     assert dwctl("drill", "canary", "on").code == 0
     assert node.asked[-1][1].every_seconds == 3
 

@@ -73,6 +73,7 @@ def set_(
         steps=steps or old.steps,
         remind_seconds=old.remind_seconds if seconds is None else seconds,
         group_by=list(filter(None, group_by or old.group_by)),
+        replace=True,
     )
     saved = client.change(client.alerts.SetEscalation, request)
     sink.table(_build_table([saved]), as_document(saved))

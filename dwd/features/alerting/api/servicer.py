@@ -7,6 +7,7 @@ in its next evaluation round.
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -112,7 +113,7 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
         return pb.ListEscalationsReply(escalations=map(escalation_info, policies.sort_policies(known)))
 
     async def SetEscalation(self, request: pb.EscalationInfo, context: Context) -> pb.EscalationInfo:
-        policy = Policy(
+        given = Policy(
             name=request.name,
             matchers=parse_alert_matchers(request.matchers, self._service.config().rules),
             steps=tuple(
@@ -122,12 +123,21 @@ class AlertsServicer(alerts_pb2_grpc.AlertsServicer):
             group_by=tuple(normalize_label(label, self._service.config().rules) for label in request.group_by),
         )
 
-        def store_policy(draft: Draft) -> None:  # the state was read just now, so this copy has a channel that is new
+        def store_policy(draft: Draft) -> Policy:  # the state was read just now, so this copy has a channel that is new
             channels = (channel.name for channel in self._service.config().channels)
+            policy = given
+            if (old := draft.policies.get(given.name)) and not request.replace:
+                policy = replace(
+                    given,
+                    matchers=given.matchers or old.matchers,
+                    steps=given.steps or old.steps,
+                    remind_seconds=given.remind_seconds if request.HasField("remind_seconds") else old.remind_seconds,
+                    group_by=given.group_by or old.group_by,
+                )
             policies.set_policy(draft, policy, channels, by=_get_caller_name(context))
+            return policy
 
-        await self._service.store.change(store_policy)
-        return escalation_info(policy)
+        return escalation_info(await self._service.store.change(store_policy))
 
     async def RemoveEscalation(self, request: pb.RemoveEscalationRequest, context: Context) -> pb.RemoveEscalationReply:
         await self._service.store.change(

@@ -722,11 +722,14 @@ class EscalationInfo(_message.Message):
     REMIND_SECONDS_FIELD_NUMBER: _builtins.int
     GROUP_BY_FIELD_NUMBER: _builtins.int
     BUILT_IN_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The policy name. The policy "default" is evaluated last."""
     remind_seconds: _builtins.int
     """The interval between reminders, in seconds. 0 disables reminders."""
     built_in: _builtins.bool
+    replace: _builtins.bool
+    """Only in requests. If true, absent fields and empty lists clear the stored values."""
     @_builtins.property
     def matchers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -741,15 +744,23 @@ class EscalationInfo(_message.Message):
         name: _builtins.str = ...,
         matchers: _abc.Iterable[_builtins.str] | None = ...,
         steps: _abc.Iterable[Global___EscalationStep] | None = ...,
-        remind_seconds: _builtins.int = ...,
+        remind_seconds: _builtins.int | None = ...,
         group_by: _abc.Iterable[_builtins.str] | None = ...,
         built_in: _builtins.bool = ...,
+        replace: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_remind_seconds", b"_remind_seconds", "_replace", b"_replace", "remind_seconds", b"remind_seconds", "replace", b"replace"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["built_in", b"built_in", "group_by", b"group_by", "matchers", b"matchers", "name", b"name", "remind_seconds", b"remind_seconds", "steps", b"steps"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_remind_seconds", b"_remind_seconds", "_replace", b"_replace", "built_in", b"built_in", "group_by", b"group_by", "matchers", b"matchers", "name", b"name", "remind_seconds", b"remind_seconds", "replace", b"replace", "steps", b"steps"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__remind_seconds: _TypeAlias = _typing.Literal["remind_seconds"]  # noqa: Y015
+    _WhichOneofArgType__remind_seconds: _TypeAlias = _typing.Literal["_remind_seconds", b"_remind_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__replace: _TypeAlias = _typing.Literal["replace"]  # noqa: Y015
+    _WhichOneofArgType__replace: _TypeAlias = _typing.Literal["_replace", b"_replace"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__remind_seconds) -> _WhichOneofReturnType__remind_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replace) -> _WhichOneofReturnType__replace | None: ...
 
 Global___EscalationInfo: _TypeAlias = EscalationInfo  # noqa: Y015
 

@@ -201,7 +201,7 @@ class AlertsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetEscalation(self, request, context):
-        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy.
+        """Adds an escalation policy, or changes the given fields of one. Errors: InvalidArgument, NotFound (channel), Busy.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

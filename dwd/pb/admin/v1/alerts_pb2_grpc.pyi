@@ -58,7 +58,7 @@ class AlertsStub:
     ListEscalations: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListEscalationsRequest, _alerts_pb2.ListEscalationsReply]
     """Lists the escalation policies in evaluation order."""
     SetEscalation: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.EscalationInfo, _alerts_pb2.EscalationInfo]
-    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
+    """Adds an escalation policy, or changes the given fields of one. Errors: InvalidArgument, NotFound (channel), Busy."""
     RemoveEscalation: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.RemoveEscalationRequest, _alerts_pb2.RemoveEscalationReply]
     """Removes an escalation policy. Errors: NotFound."""
     ListDeliveries: _grpc.UnaryUnaryMultiCallable[_alerts_pb2.ListDeliveriesRequest, _alerts_pb2.ListDeliveriesReply]
@@ -98,7 +98,7 @@ class AlertsAsyncStub(AlertsStub):
     ListEscalations: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListEscalationsRequest, _alerts_pb2.ListEscalationsReply]  # type: ignore[assignment]
     """Lists the escalation policies in evaluation order."""
     SetEscalation: _aio.UnaryUnaryMultiCallable[_alerts_pb2.EscalationInfo, _alerts_pb2.EscalationInfo]  # type: ignore[assignment]
-    """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
+    """Adds an escalation policy, or changes the given fields of one. Errors: InvalidArgument, NotFound (channel), Busy."""
     RemoveEscalation: _aio.UnaryUnaryMultiCallable[_alerts_pb2.RemoveEscalationRequest, _alerts_pb2.RemoveEscalationReply]  # type: ignore[assignment]
     """Removes an escalation policy. Errors: NotFound."""
     ListDeliveries: _aio.UnaryUnaryMultiCallable[_alerts_pb2.ListDeliveriesRequest, _alerts_pb2.ListDeliveriesReply]  # type: ignore[assignment]
@@ -207,7 +207,7 @@ class AlertsServicer(metaclass=_abc_1.ABCMeta):
         request: _alerts_pb2.EscalationInfo,
         context: _ServicerContext,
     ) -> _typing.Union[_alerts_pb2.EscalationInfo, _abc.Awaitable[_alerts_pb2.EscalationInfo]]:
-        """Adds or replaces an escalation policy. Errors: InvalidArgument, NotFound (channel), Busy."""
+        """Adds an escalation policy, or changes the given fields of one. Errors: InvalidArgument, NotFound (channel), Busy."""
 
     @_abc_1.abstractmethod
     def RemoveEscalation(

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/drills.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"%\n\x11ListDrillsRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\"\xa0\x01\n\x0fListDrillsReply\x12.\n\tscenarios\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.DrillScenario\x12*\n\x08\x63\x61naries\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.CanaryInfo\x12\x0f\n\x07running\x18\x03 \x03(\t\x12\x10\n\x08injected\x18\x04 \x03(\t\x12\x0e\n\x06signer\x18\x05 \x01(\t\"\xcd\x01\n\rDrillScenario\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x64oes\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07trouble\x18\x05 \x01(\t\x12$\n\x04runs\x18\x06 \x03(\x0b\x32\x16.dwd.admin.v1.DrillRun\x12\x39\n\x08schedule\x18\x07 \x01(\x0b\x32\".dwd.admin.v1.ScheduleDrillRequestH\x00\x88\x01\x01\x42\x0b\n\t_schedule\"\xbe\x01\n\x08\x44rillRun\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x04 \x01(\x03\x12\x18\n\x0brto_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\x06 \x01(\x01H\x01\x88\x01\x01\x12\x0c\n\x04repo\x18\x07 \x01(\t\x12\x0e\n\x06sample\x18\x08 \x01(\tB\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"6\n\x15GetDrillReportRequest\x12\r\n\x05\x64rill\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"/\n\x0f\x44rillReportFile\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\xd4\x01\n\x14ScheduleDrillRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x16\n\x0ewindow_seconds\x18\x04 \x01(\r\x12\x44\n\targuments\x18\x05 \x03(\x0b\x32\x31.dwd.admin.v1.ScheduleDrillRequest.ArgumentsEntry\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"+\n\x12SetCanariesRequest\x12\x15\n\revery_seconds\x18\x01 \x01(\r\"[\n\nCanaryInfo\x12\x15\n\revery_seconds\x18\x01 \x01(\r\x12\x0f\n\x07written\x18\x02 \x01(\x04\x12\x14\n\x0clast_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07overdue\x18\x04 \x01(\x08\" \n\x11StopDrillsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"4\n\x0fStopDrillsReply\x12\x0f\n\x07stopped\x18\x01 \x03(\t\x12\x10\n\x08injected\x18\x02 \x03(\t\"9\n\x18LendDrillIdentityRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x0c\"\x18\n\x16LendDrillIdentityReply2\xd0\x05\n\x06\x44rills\x12\x64\n\nListDrills\x12\x1f.dwd.admin.v1.ListDrillsRequest\x1a\x1d.dwd.admin.v1.ListDrillsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/drills\x12{\n\x0eGetDrillReport\x12#.dwd.admin.v1.GetDrillReportRequest\x1a\x1d.dwd.admin.v1.DrillReportFile\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/drill-reports/{drill}\x12\x7f\n\rScheduleDrill\x12\".dwd.admin.v1.ScheduleDrillRequest\x1a\x1b.dwd.admin.v1.DrillScenario\"-\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/drill-schedules/{scenario}:\x01*\x12l\n\x0bSetCanaries\x12 .dwd.admin.v1.SetCanariesRequest\x1a\x18.dwd.admin.v1.CanaryInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/drill-canaries:\x01*\x12l\n\nStopDrills\x12\x1f.dwd.admin.v1.StopDrillsRequest\x1a\x1d.dwd.admin.v1.StopDrillsReply\"\x1e\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/drills/stop:\x01*\x12\x85\x01\n\x11LendDrillIdentity\x12&.dwd.admin.v1.LendDrillIdentityRequest\x1a$.dwd.admin.v1.LendDrillIdentityReply\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/drills/identity:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/drills.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"%\n\x11ListDrillsRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\"\xa0\x01\n\x0fListDrillsReply\x12.\n\tscenarios\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.DrillScenario\x12*\n\x08\x63\x61naries\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.CanaryInfo\x12\x0f\n\x07running\x18\x03 \x03(\t\x12\x10\n\x08injected\x18\x04 \x03(\t\x12\x0e\n\x06signer\x18\x05 \x01(\t\"\xcd\x01\n\rDrillScenario\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x64oes\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07trouble\x18\x05 \x01(\t\x12$\n\x04runs\x18\x06 \x03(\x0b\x32\x16.dwd.admin.v1.DrillRun\x12\x39\n\x08schedule\x18\x07 \x01(\x0b\x32\".dwd.admin.v1.ScheduleDrillRequestH\x00\x88\x01\x01\x42\x0b\n\t_schedule\"\xbe\x01\n\x08\x44rillRun\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x04 \x01(\x03\x12\x18\n\x0brto_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\x06 \x01(\x01H\x01\x88\x01\x01\x12\x0c\n\x04repo\x18\x07 \x01(\t\x12\x0e\n\x06sample\x18\x08 \x01(\tB\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"6\n\x15GetDrillReportRequest\x12\r\n\x05\x64rill\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"/\n\x0f\x44rillReportFile\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\x8e\x02\n\x14ScheduleDrillRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x1b\n\x0ewindow_seconds\x18\x04 \x01(\rH\x00\x88\x01\x01\x12\x44\n\targuments\x18\x05 \x03(\x0b\x32\x31.dwd.admin.v1.ScheduleDrillRequest.ArgumentsEntry\x12\x14\n\x07replace\x18\x06 \x01(\x08H\x01\x88\x01\x01\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x11\n\x0f_window_secondsB\n\n\x08_replace\"+\n\x12SetCanariesRequest\x12\x15\n\revery_seconds\x18\x01 \x01(\r\"[\n\nCanaryInfo\x12\x15\n\revery_seconds\x18\x01 \x01(\r\x12\x0f\n\x07written\x18\x02 \x01(\x04\x12\x14\n\x0clast_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07overdue\x18\x04 \x01(\x08\" \n\x11StopDrillsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"4\n\x0fStopDrillsReply\x12\x0f\n\x07stopped\x18\x01 \x03(\t\x12\x10\n\x08injected\x18\x02 \x03(\t\"9\n\x18LendDrillIdentityRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x0c\"\x18\n\x16LendDrillIdentityReply2\xd0\x05\n\x06\x44rills\x12\x64\n\nListDrills\x12\x1f.dwd.admin.v1.ListDrillsRequest\x1a\x1d.dwd.admin.v1.ListDrillsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/drills\x12{\n\x0eGetDrillReport\x12#.dwd.admin.v1.GetDrillReportRequest\x1a\x1d.dwd.admin.v1.DrillReportFile\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/drill-reports/{drill}\x12\x7f\n\rScheduleDrill\x12\".dwd.admin.v1.ScheduleDrillRequest\x1a\x1b.dwd.admin.v1.DrillScenario\"-\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/drill-schedules/{scenario}:\x01*\x12l\n\x0bSetCanaries\x12 .dwd.admin.v1.SetCanariesRequest\x1a\x18.dwd.admin.v1.CanaryInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/drill-canaries:\x01*\x12l\n\nStopDrills\x12\x1f.dwd.admin.v1.StopDrillsRequest\x1a\x1d.dwd.admin.v1.StopDrillsReply\"\x1e\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/drills/stop:\x01*\x12\x85\x01\n\x11LendDrillIdentity\x12&.dwd.admin.v1.LendDrillIdentityRequest\x1a$.dwd.admin.v1.LendDrillIdentityReply\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/drills/identity:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -59,21 +59,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_DRILLREPORTFILE']._serialized_start=732
   _globals['_DRILLREPORTFILE']._serialized_end=779
   _globals['_SCHEDULEDRILLREQUEST']._serialized_start=782
-  _globals['_SCHEDULEDRILLREQUEST']._serialized_end=994
-  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_start=946
-  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_end=994
-  _globals['_SETCANARIESREQUEST']._serialized_start=996
-  _globals['_SETCANARIESREQUEST']._serialized_end=1039
-  _globals['_CANARYINFO']._serialized_start=1041
-  _globals['_CANARYINFO']._serialized_end=1132
-  _globals['_STOPDRILLSREQUEST']._serialized_start=1134
-  _globals['_STOPDRILLSREQUEST']._serialized_end=1166
-  _globals['_STOPDRILLSREPLY']._serialized_start=1168
-  _globals['_STOPDRILLSREPLY']._serialized_end=1220
-  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_start=1222
-  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_end=1279
-  _globals['_LENDDRILLIDENTITYREPLY']._serialized_start=1281
-  _globals['_LENDDRILLIDENTITYREPLY']._serialized_end=1305
-  _globals['_DRILLS']._serialized_start=1308
-  _globals['_DRILLS']._serialized_end=2028
+  _globals['_SCHEDULEDRILLREQUEST']._serialized_end=1052
+  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_start=973
+  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_end=1021
+  _globals['_SETCANARIESREQUEST']._serialized_start=1054
+  _globals['_SETCANARIESREQUEST']._serialized_end=1097
+  _globals['_CANARYINFO']._serialized_start=1099
+  _globals['_CANARYINFO']._serialized_end=1190
+  _globals['_STOPDRILLSREQUEST']._serialized_start=1192
+  _globals['_STOPDRILLSREQUEST']._serialized_end=1224
+  _globals['_STOPDRILLSREPLY']._serialized_start=1226
+  _globals['_STOPDRILLSREPLY']._serialized_end=1278
+  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_start=1280
+  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_end=1337
+  _globals['_LENDDRILLIDENTITYREPLY']._serialized_start=1339
+  _globals['_LENDDRILLIDENTITYREPLY']._serialized_end=1363
+  _globals['_DRILLS']._serialized_start=1366
+  _globals['_DRILLS']._serialized_end=2086
 # @@protoc_insertion_point(module_scope)

@@ -249,12 +249,15 @@ class ScheduleDrillRequest(_message.Message):
     ZONE_FIELD_NUMBER: _builtins.int
     WINDOW_SECONDS_FIELD_NUMBER: _builtins.int
     ARGUMENTS_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
     scenario: _builtins.str
     cron: _builtins.str
     """The schedule, as a cron expression. Empty removes the schedule."""
     zone: _builtins.str
     window_seconds: _builtins.int
     """A run is skipped if it cannot start within this many seconds of its scheduled time. 0 means no limit."""
+    replace: _builtins.bool
+    """If true, absent and empty fields clear the stored values."""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The arguments for the drill job."""
@@ -265,14 +268,22 @@ class ScheduleDrillRequest(_message.Message):
         scenario: _builtins.str = ...,
         cron: _builtins.str = ...,
         zone: _builtins.str = ...,
-        window_seconds: _builtins.int = ...,
+        window_seconds: _builtins.int | None = ...,
         arguments: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        replace: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_replace", b"_replace", "_window_seconds", b"_window_seconds", "replace", b"replace", "window_seconds", b"window_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "cron", b"cron", "scenario", b"scenario", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replace", b"_replace", "_window_seconds", b"_window_seconds", "arguments", b"arguments", "cron", b"cron", "replace", b"replace", "scenario", b"scenario", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__replace: _TypeAlias = _typing.Literal["replace"]  # noqa: Y015
+    _WhichOneofArgType__replace: _TypeAlias = _typing.Literal["_replace", b"_replace"]  # noqa: Y015
+    _WhichOneofReturnType__window_seconds: _TypeAlias = _typing.Literal["window_seconds"]  # noqa: Y015
+    _WhichOneofArgType__window_seconds: _TypeAlias = _typing.Literal["_window_seconds", b"_window_seconds"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replace) -> _WhichOneofReturnType__replace | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__window_seconds) -> _WhichOneofReturnType__window_seconds | None: ...
 
 Global___ScheduleDrillRequest: _TypeAlias = ScheduleDrillRequest  # noqa: Y015
 

@@ -86,7 +86,7 @@ class DrillsServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ScheduleDrill(self, request, context):
-        """Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument.
+        """Sets or removes the schedule of a scenario. Omitted settings keep their values. Errors: NotFound, InvalidArgument.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -38,7 +38,7 @@ class DrillsStub:
     GetDrillReport: _grpc.UnaryUnaryMultiCallable[_drills_pb2.GetDrillReportRequest, _drills_pb2.DrillReportFile]
     """Returns a drill report as a signed file. Errors: NotFound, InvalidArgument."""
     ScheduleDrill: _grpc.UnaryUnaryMultiCallable[_drills_pb2.ScheduleDrillRequest, _drills_pb2.DrillScenario]
-    """Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument."""
+    """Sets or removes the schedule of a scenario. Omitted settings keep their values. Errors: NotFound, InvalidArgument."""
     SetCanaries: _grpc.UnaryUnaryMultiCallable[_drills_pb2.SetCanariesRequest, _drills_pb2.CanaryInfo]
     """Enables or disables canary objects. Errors: InvalidArgument, Conflict (a user owns the canary bucket)."""
     StopDrills: _grpc.UnaryUnaryMultiCallable[_drills_pb2.StopDrillsRequest, _drills_pb2.StopDrillsReply]
@@ -58,7 +58,7 @@ class DrillsAsyncStub(DrillsStub):
     GetDrillReport: _aio.UnaryUnaryMultiCallable[_drills_pb2.GetDrillReportRequest, _drills_pb2.DrillReportFile]  # type: ignore[assignment]
     """Returns a drill report as a signed file. Errors: NotFound, InvalidArgument."""
     ScheduleDrill: _aio.UnaryUnaryMultiCallable[_drills_pb2.ScheduleDrillRequest, _drills_pb2.DrillScenario]  # type: ignore[assignment]
-    """Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument."""
+    """Sets or removes the schedule of a scenario. Omitted settings keep their values. Errors: NotFound, InvalidArgument."""
     SetCanaries: _aio.UnaryUnaryMultiCallable[_drills_pb2.SetCanariesRequest, _drills_pb2.CanaryInfo]  # type: ignore[assignment]
     """Enables or disables canary objects. Errors: InvalidArgument, Conflict (a user owns the canary bucket)."""
     StopDrills: _aio.UnaryUnaryMultiCallable[_drills_pb2.StopDrillsRequest, _drills_pb2.StopDrillsReply]  # type: ignore[assignment]
@@ -93,7 +93,7 @@ class DrillsServicer(metaclass=_abc_1.ABCMeta):
         request: _drills_pb2.ScheduleDrillRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_drills_pb2.DrillScenario, _abc.Awaitable[_drills_pb2.DrillScenario]]:
-        """Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument."""
+        """Sets or removes the schedule of a scenario. Omitted settings keep their values. Errors: NotFound, InvalidArgument."""
 
     @_abc_1.abstractmethod
     def SetCanaries(
