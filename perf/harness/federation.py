@@ -26,17 +26,17 @@ POLL_SECONDS = 0.25
 class Federation:
     """The regions in one `dwctl dev` directory. All use the first region's access key."""
 
-    def __init__(self, folder: Path, document: dict[str, Any]) -> None:
-        self.folder = folder
+    def __init__(self, folder: Path, document: dict[str, Any], root: Path | None = None) -> None:
+        self.folder, self._root = folder, root
         self.regions = {name: Cluster.existing(folder / name) for name in document["regions"]}
         for name, cluster in self.regions.items():
             cluster.s3 = document["regions"][name]["s3"]
 
     def dwctl(self, region: str, *arguments: str, check: bool = True) -> dict[str, Any]:
-        return dwctl(self.folder / region, *arguments, check=check)
+        return dwctl(self.folder / region, *arguments, check=check, root=self._root)
 
     def dev(self, *arguments: str) -> None:
-        dwctl(self.folder, "dev", *arguments, "--dir", str(self.folder))
+        dwctl(self.folder, "dev", *arguments, "--dir", str(self.folder), root=self._root)
 
     def store(self, region: str, bucket: str) -> S3Store:
         """Returns a client of the region's first node."""
@@ -75,15 +75,18 @@ def store_of(s3: Mapping[str, Any], bucket: str, *, retries: int = 0) -> S3Store
 
 
 @contextmanager
-def federation(folder: Path, *, nodes: int) -> Iterator[Federation]:
-    """Runs a federation for the time of the block, and leaves no process behind, not even after SIGTERM."""
+def federation(folder: Path, *, nodes: int, root: Path | None = None) -> Iterator[Federation]:
+    """Runs a federation for the time of the block, and leaves no process behind, not even after SIGTERM.
+
+    With `root`, it runs the code of that tree.
+    """
     size = ("--regions", "eu,us,ap", "--witness", "ap", "--nodes", str(nodes))
     before = signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     try:
-        yield Federation(folder, dwctl(folder, "dev", "up", *size, "--dir", str(folder)))
+        yield Federation(folder, dwctl(folder, "dev", "up", *size, "--dir", str(folder), root=root), root)
     finally:
         signal.signal(signal.SIGTERM, signal.SIG_IGN)
-        dwctl(folder, "dev", "down", "--dir", str(folder), check=False)
+        dwctl(folder, "dev", "down", "--dir", str(folder), check=False, root=root)
         signal.signal(signal.SIGTERM, before)
 
 

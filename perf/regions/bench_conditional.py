@@ -1,7 +1,8 @@
 """Measures conditional writes against plain ones: in one cluster, and in two regions over a long link.
 
 Run it as `python -m perf.regions.bench_conditional`. The kinds of requests take turns, so that they meet the same load.
-The exit status is 1 if an aim is missed.
+`--against TREE` instead compares unconditional requests in two regions with another tree's. Both federations run at
+once, and take turns too. The exit status is 1 if an aim is missed.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import sys
 import tempfile
 import time
 from collections import defaultdict
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -23,9 +25,9 @@ from perf.regions.bench_regions import BUCKET, tell
 
 TRIP_MS = 200
 BODY = bytes(1_000)
-PLAIN, CREATE, REPLACE, DELETE = "PUT", "PUT If-None-Match", "PUT If-Match", "DeleteObjects"
+PLAIN, CREATE, REPLACE, DELETE, GET = "PUT", "PUT If-None-Match", "PUT If-Match", "DeleteObjects", "GET"
 RATIO_MAX = 1.25
-"""What counts as no more than a plain PUT in one cluster, given the noise of a median."""
+"""What counts as no more than a plain PUT in one cluster, or than another tree, given the noise of a median."""
 SLACK_TRIPS = 0.25
 """The part of a round trip that is allowed for noise."""
 
@@ -43,9 +45,7 @@ def measure(store: S3Store, prefix: str, rounds: int) -> dict[str, float]:
             DELETE: partial(store.delete, [f"{key}/plain"]),
         }
         for kind, request in requests.items():
-            began = time.monotonic()
-            request()
-            samples[kind].append(1000 * (time.monotonic() - began))
+            samples[kind].append(time_ms(request))
     return {kind: statistics.median(found) for kind, found in samples.items()}
 
 
@@ -58,10 +58,51 @@ def measure_alone(folder: Path, rounds: int) -> dict[str, float]:
         cluster.down()
 
 
+def measure_trees(folder: Path, tree: Path, rounds: int) -> dict[tuple[str, str], tuple[float, float]]:
+    """Returns the median milliseconds of this tree and of `tree`, by region and kind of unconditional request."""
+    samples = defaultdict[tuple[str, str], tuple[list[float], list[float]]](lambda: ([], []))
+    with federation(folder / "ours", nodes=1) as ours, federation(folder / "theirs", nodes=1, root=tree) as theirs:
+        buckets = [(world, world.bucket(BUCKET)) for world in (ours, theirs)]
+        for region in ("eu", "us"):
+            stores = [world.store(region, bucket) for world, bucket in buckets]
+            for number in range(rounds):
+                for side in (1, 0) if number % 2 else (0, 1):  # the second meets the first one's replication
+                    store, key = stores[side], f"{region}/{number}"
+                    for kind, request in ((PLAIN, partial(store.put, key, BODY)), (GET, partial(read, store, key))):
+                        samples[region, kind][side].append(time_ms(request))
+    return {case: (statistics.median(own), statistics.median(other)) for case, (own, other) in samples.items()}
+
+
+def read(store: S3Store, key: str) -> None:
+    store.get(key).bytes()
+
+
+def time_ms(request: Callable[[], object]) -> float:
+    began = time.monotonic()
+    request()
+    return 1000 * (time.monotonic() - began)
+
+
+def compare_trees(tree: Path, rounds: int) -> None:
+    with tempfile.TemporaryDirectory(prefix="dwd-bench-") as scratch:
+        medians = measure_trees(Path(scratch), tree, rounds)
+    for (region, kind), (own, other) in medians.items():
+        tell(
+            f"region {region}, {kind}",
+            f"{own:.2f} ms, {own / other:.2f} of {tree.name} ({other:.2f} ms)",
+            f"{RATIO_MAX}",
+        )
+    sys.exit(1 if any(own > RATIO_MAX * other for own, other in medians.values()) else 0)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="few requests: under two minutes")
-    rounds, is_missed = 10 if parser.parse_args().quick else 200, False
+    parser.add_argument("--against", type=Path, help="another tree of this project, such as release 1.5")
+    options = parser.parse_args()
+    rounds, is_missed = 10 if options.quick else 200, False
+    if options.against:
+        compare_trees(options.against.resolve(), 5 * rounds)
     with tempfile.TemporaryDirectory(prefix="dwd-bench-") as scratch:
         alone = measure_alone(Path(scratch) / "alone", 10 * rounds)
         for kind in (CREATE, REPLACE):
