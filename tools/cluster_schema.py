@@ -8,6 +8,7 @@ from typing import Any
 from pydantic import ConfigDict, create_model
 
 from dwd.api.admin.kinds.declaration import list_kinds
+from dwd.features.apply.entries import find_format
 from dwd.runtime import lazy
 
 SECRET_REFERENCE = {
@@ -23,15 +24,22 @@ SECRET_REFERENCE = {
 
 
 def build_schema() -> str:
-    sections: dict[str, Any] = {
-        kind.name: (dict.__class_getitem__((str, lazy.load_now(kind.handler).model)), {})
-        for kind in sorted(list_kinds(), key=lambda kind: kind.name)
-        if kind.handler
-    }
+    entries = {kind.name: lazy.load_now(kind.handler).model for kind in list_kinds() if kind.handler}
+    sections: dict[str, Any] = {name: (dict.__class_getitem__((str, entries[name])), {}) for name in sorted(entries)}
     model = create_model("ClusterFile", __config__=ConfigDict(extra="forbid"), schema_version=(int, 1), **sections)
     schema = json.loads(json.dumps(model.model_json_schema()), object_hook=_adapt_definition)
+    for entry in entries.values():
+        for key in find_format(entry).resettable:
+            _allow_null(schema["$defs"][entry.__name__]["properties"][key])
     schema["$defs"]["SecretReference"] = SECRET_REFERENCE
     return json.dumps({"$schema": "https://json-schema.org/draft/2020-12/schema", **schema}, indent=1) + "\n"
+
+
+def _allow_null(field: dict[str, Any]) -> None:
+    if "anyOf" not in field:
+        field["anyOf"] = [{key: field.pop(key) for key in list(field) if key not in {"default", "description"}}]
+    if {"type": "null"} not in field["anyOf"]:
+        field["anyOf"].append({"type": "null"})
 
 
 def _adapt_definition(definition: dict[str, Any]) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from dwd.api.admin.kinds.declaration import list_kinds
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.features.backup.repository.identities import Identity, new_identity
 from dwd.features.drills.canaries import BUCKET
+from dwd.runtime import lazy
 from tests.support.daemons.harness import Cluster, Ran
 from tests.support.fakes.iam import oidc_provider
 
@@ -96,6 +97,7 @@ async def test_export_of_every_kind_rebuilds_an_equal_cluster(
         for cluster in (source, target):
             cluster.env |= {"SECRET": SECRET, "ROTATED": SECRET[::-1], "URL": f"{provider.issuer}/{SECRET}"}
         exported = await asyncio.to_thread(check_creation, source, document)
+        await asyncio.to_thread(check_omitted_fields, source, exported)
         await asyncio.to_thread(check_copy, target, exported, identity)
         await asyncio.to_thread(check_mistakes, target)
         await asyncio.to_thread(check_updates, target, document)
@@ -121,6 +123,18 @@ def check_creation(cluster: Cluster, document: dict[str, Any]) -> Any:
                 assert all(stored[key] if "secret" in key else stored[key] == entry[key] for key in entry), stored
     assert apply(cluster, exported, "--prune").good().json["changes"] == []
     return exported
+
+
+def check_omitted_fields(cluster: Cluster, exported: dict[str, Any]) -> None:
+    """Entries that state only what they must change nothing."""
+    bare: dict[str, Any] = {}
+    for kind in list_kinds():
+        if kind.handler and (fields := getattr(lazy.load_now(kind.handler).model, "model_fields", None)):
+            bare[kind.name] = {
+                name: {key: value for key, value in entry.items() if fields[key].is_required() or key == "admin"}
+                for name, entry in exported[kind.name].items()
+            }
+    assert apply(cluster, bare).good().json["changes"] == []
 
 
 def check_copy(cluster: Cluster, exported: dict[str, Any], identity: Identity) -> None:

@@ -168,7 +168,8 @@ def test_cluster_file_neither_returns_own_buckets_nor_grants_a_created_bucket(no
     keys = {"access_key": key["id"], "secret_key": key["secret"]}
     client_at(node.s3_settings() | keys, f"http://{node.s3}").create_bucket(Bucket="made")
     assert apply(users={"app": {"policies": ["readonly"]}}) == ["readonly"]
-    assert apply(users={"app": {}}, buckets={"made": {"owner": "app"}}) == []
+    assert apply(users={"app": {}}) == ["readonly"]
+    assert apply(users={"app": {"policies": None}}, buckets={"made": {"owner": "app"}}) == []
     assert node.dwctl("bucket", "show", "made").good().json["without_grant"]
 
     kept = {"app": {"policies": ["readonly"], "no_new_buckets": False}}

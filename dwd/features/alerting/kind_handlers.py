@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
-from typing import Annotated, Literal, cast
+from typing import Annotated, ClassVar, Literal, cast
 
 from pydantic import AfterValidator, Field
 
@@ -47,6 +47,8 @@ class EmailEntry(Entry):
 
 
 class ChannelEntry(Entry):
+    depends_on: ClassVar = dict.fromkeys(("endpoint", "networks", "authority", "opsgenie", "email"), ("kind",))
+
     kind: Keyword
     """One of pagerduty, opsgenie, slack, teams, discord, email and webhook."""
     secret: Secret = None
@@ -163,7 +165,7 @@ class EscalationHandler(Handler[EscalationEntry]):
     async def plan_put(self, name: str, wanted: EscalationEntry, _current: EscalationEntry | None) -> list[Call]:
         channels = [reference.name for reference in self.list_references(name, wanted)]
         policies.set_policy(self._draft, self._parse(name, wanted), channels, by="")
-        return [Call("Alerts/SetEscalation", {"name": name, **wanted.model_dump()})]
+        return [Call("Alerts/SetEscalation", {"name": name, "replace": True, **wanted.model_dump()})]
 
     async def plan_removal(self, name: str, _current: EscalationEntry) -> list[Call]:
         return [Call("Alerts/RemoveEscalation", {"name": name})]

@@ -38,6 +38,9 @@ class EntryFormat:
         self.secrets = [
             key for key, field in self._fields.items() if SecretStr in (field.annotation, *get_args(field.annotation))
         ]
+        exempt = {"enabled", *self.secrets, *getattr(model, "never_reset", ())}
+        self.resettable = [key for key, field in self._fields.items() if not (key in exempt or field.is_required())]
+        """The fields that return to their defaults if they are null, or omitted from a file that is pruned."""
 
     def parse(self, value: Any, current: Any) -> Any:
         """Validates a JSON value as an entry whose secrets are given or stored. Raises as `validate` does."""
@@ -48,10 +51,25 @@ class EntryFormat:
     def validate(self, value: Any) -> Any:
         """Validates a JSON value as an entry. Raises InvalidArgument or pydantic's ValidationError."""
         require_small_entry(json.dumps(value))
-        if self._fields and isinstance(value, dict | None):
-            value = {key: self._unwrap_secret(key, item) for key, item in (value or {}).items()}
-            value = normalize_spelling(self._model, value)
-        return self.adapter.validate_python(value)
+        if not (self._fields and isinstance(value, dict | None)):
+            return self.adapter.validate_python(value)
+        given = value or {}
+        nulls = {key for key, item in given.items() if item is None and key in self.resettable}
+        stated = {key: self._unwrap_secret(key, item) for key, item in given.items() if key not in nulls}
+        entry = self.adapter.validate_python(normalize_spelling(self._model, stated))
+        dependents = (key for key, others in entry.depends_on.items() if nulls.intersection(others))
+        entry.model_fields_set.update(nulls, dependents)
+        return entry
+
+    def find_omitted(self, given: Any, current: Any) -> dict[str, Any]:
+        """Returns the stored values that an entry keeps because it omits their fields, except the defaults."""
+
+        def is_kept(key: str) -> bool:
+            others = given.model_fields_set.intersection(given.depends_on.get(key, ()))
+            return all(getattr(given, other) == getattr(current, other) for other in others)
+
+        omitted = (key for key in self.resettable if key not in given.model_fields_set)
+        return {key: old for key in omitted if (old := getattr(current, key)) != getattr(given, key) and is_kept(key)}
 
     def list_missing_secrets(self, entry: Any, current: Any) -> list[str]:
         """Returns the fields that ask to keep a stored secret, although `current` has none."""

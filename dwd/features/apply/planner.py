@@ -154,7 +154,7 @@ class Planner:
         """Returns the entry that the cluster is to have for the one in the file, or None if it is to have none."""
         handler, label = self._handlers[section], f"{section}/{name}"
         entry_format = find_format(handler.model)
-        wanted = self._restore_pruned(section, name, given, current)
+        wanted = self._keep_omitted(section, name, self._restore_pruned(section, name, given, current), current)
         if self._memory and label in self._memory.disabling:
             wanted = handler.keep_disabled(name, wanted, wanted.model_copy(update={"enabled": False}))
         if (permitted := handler.drop_revoked(name, wanted, current)) != wanted:
@@ -167,7 +167,7 @@ class Planner:
         stored_secrets = [key for key in entry_format.secrets if getattr(current, key)]
         if any(getattr(given, key) is None for key in stored_secrets):
             self._secrets_not_compared.append(label)
-        wanted = await self._drop_forbidden_secrets(section, name, self._keep_omitted(label, wanted, current), current)
+        wanted = await self._drop_forbidden_secrets(section, name, wanted, current)
         wanted = handler.normalize(name, wanted, current)
         if (kept := handler.list_kept_fields(name, given, wanted)) and self._prune:
             implied = wanted.model_copy(update={key: getattr(given, key) for key in kept})
@@ -177,7 +177,10 @@ class Planner:
         return wanted
 
     def _restore_pruned(self, section: str, name: str, given: Any, current: Any) -> Any:
-        """Returns the entry with the secrets and the disabled state that it would have kept without a prune."""
+        """Returns the entry with the secrets and the disabled state that it would have kept without a prune.
+
+        A secret returns with the fields that the file omits, because those may limit what it permits.
+        """
         handler, label = self._handlers[section], f"{section}/{name}"
         entry_format = find_format(handler.model)
         keys = entry_format.list_missing_secrets(given, current) if current else [*entry_format.secrets, "enabled"]
@@ -190,6 +193,7 @@ class Planner:
         restored = {key: value for key, value in entry if key in keys and value is not None}
         if any(key in restored and getattr(given, key) is None for key in entry_format.secrets):
             self._plan.notes.append(f"{label} gets back the secret that it had before it was pruned")
+            given = given if current else self._keep_omitted(section, name, given, former)
         return given.model_copy(update=restored)
 
     async def _note_abandoned(self, document: Mapping[str, Mapping[str, Any]]) -> None:
@@ -216,20 +220,15 @@ class Planner:
             listed = join_first_few(self._secrets_not_compared, NAMES_PER_NOTE_MAX)
             self._plan.not_compared.append(f"secrets that were not given, and so not compared: {listed}")
 
-    def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
-        """Returns `wanted` with current values for the fields that the file omits, unless pruning.
-
-        This applies only to the fields in the model's `removed_by_prune`, such as a bucket's policy. They may be
-        managed outside the file.
-        """
-        keys = () if self._prune else getattr(wanted, "removed_by_prune", ())
-        preserved = {
-            key: value for key in keys if key not in wanted.model_fields_set and (value := getattr(current, key))
-        }
-        if not preserved:
+    def _keep_omitted(self, section: str, name: str, wanted: Any, current: Any) -> Any:
+        """Returns `wanted` with current values for the fields that the file omits, unless pruning."""
+        entry_format = find_format(self._handlers[section].model)
+        if self._prune or current is None or not (kept := entry_format.find_omitted(wanted, current)):
             return wanted
-        self._plan.notes.append(f"{label} keeps what the file omits, unless you pass --prune: {', '.join(preserved)}")
-        return wanted.model_copy(update=preserved)
+        self._plan.notes.append(
+            f"{section}/{name} keeps what the file omits, unless you pass --prune: {', '.join(kept)}"
+        )
+        return wanted.model_copy(update=kept)
 
     async def _drop_forbidden_secrets(self, section: str, name: str, wanted: Any, current: Any) -> Any:
         """Removes the secrets from `wanted` unless the caller may replace them.

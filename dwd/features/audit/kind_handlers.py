@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from dwd.api.admin.kinds.fields import (
     COMMA_SEPARATED,
@@ -23,6 +23,8 @@ from dwd.features.audit.siem.store import SINKS_MAX, SinkStore
 
 class SinkEntry(Entry):
     """A SIEM sink. It receives the audit records that are written after it is added."""
+
+    depends_on: ClassVar = dict.fromkeys(("user", "index", "message_bytes_max"), ("kind",))
 
     kind: SinkKind
     endpoint: str

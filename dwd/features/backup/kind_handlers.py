@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable
-from typing import Any, cast
+from typing import Any, ClassVar, cast
 
 from pydantic import model_validator
 
@@ -67,6 +67,9 @@ class UpkeepEntry(Entry):
 
 
 class RepositoryEntry(Entry):
+    never_reset = ("recipients", "escrows", "lock_days", "remote_class", "upkeep")
+    depends_on: ClassVar = {"read_only": ("take_over",)}
+
     location: str
     """/a/directory or REMOTE:bucket/prefix. It cannot be changed."""
     recipients: Names | None = None
@@ -85,6 +88,9 @@ class RepositoryEntry(Entry):
 
 
 class BackupPolicyEntry(Entry):
+    never_reset = ("archive_interval_seconds",)
+    depends_on: ClassVar = {"prefix": ("bucket",), "hold_bytes_fixed": ("hold_bytes",)}
+
     repo: str
     bucket: str = ""
     """Empty means the whole cluster."""
@@ -97,7 +103,7 @@ class BackupPolicyEntry(Entry):
     urgent: bool = False
     bytes_per_second: Rate = 0
     hold_bytes: Bytes = HOLD_BYTES_DEFAULT
-    """If omitted, the limit follows the free space."""
+    """By default, the limit follows the free space."""
     hold_bytes_fixed: bool = False
     """Whether `hold_bytes` is the limit even at its default value. An entry with only `hold_bytes` implies it."""
     rpo_objective_seconds: Seconds = 0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 from importlib.util import find_spec
-from typing import Any
+from typing import Any, ClassVar
 
 from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
@@ -19,6 +19,8 @@ _DEFAULT = "default"
 
 class LdapEntry(LdapSettings):
     """Its name is `default`."""
+
+    depends_on: ClassVar = {"plaintext": ("servers",)}
 
     secret: Secret = None
     """The lookup account's password."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterable
-from typing import Annotated
+from typing import Annotated, ClassVar
 
 from pydantic import Field
 
@@ -26,6 +26,8 @@ _APPLY = "Slos/ApplyObjectives"
 
 
 class ObjectiveEntry(Entry):
+    depends_on: ClassVar = {"request_class": ("indicator",), "bound_seconds": ("indicator",)}
+
     indicator: Indicator
     target: Annotated[float, Field(ge=TARGET_MIN, le=TARGET_MAX)]
     """The share that has to be good, such as 0.999."""

@@ -49,7 +49,7 @@ async def test_trust_policy_is_compared_with_the_users_after_the_plan(make_plann
     assert "the `roles` of bob, which decide who may assume the role; change" in await list_problems(trust("ann"), {})
     assert "`any_user`" in await list_problems(trust("*", "ann", "bob"), {})
     assert "not an existing user" in await list_problems(trust("ann", "bob", "eve"), {})
-    assert "the `roles` of bob" in await list_problems(trust("ann", "bob"), {"bob": {}})
+    assert "the `roles` of bob" in await list_problems(trust("ann", "bob"), {"bob": {"roles": None}})
     assert not await list_problems(trust("ann"), {"bob": {}})
     assert not await list_problems(trust("ann", "bob", "eve"), {"eve": {"roles": ["etl"]}})
     assert not await list_problems(trust("ann"), {"ann": {"roles": ["etl"]}, "owner": {}}, prune=True)

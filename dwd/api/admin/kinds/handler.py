@@ -9,7 +9,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Mapping
 from dataclasses import field
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr
 
@@ -32,9 +32,16 @@ If a configuration file omits the field, its value is None and the stored secret
 
 
 class Entry(BaseModel):
-    """One named thing in a configuration file. The docstrings of its fields go into the published schema."""
+    """One named thing in a configuration file. The docstrings of its fields go into the published schema.
+
+    A field that a file omits keeps its stored value. Null or --prune resets it to its default.
+    """
 
     model_config = ConfigDict(extra="forbid", frozen=True, use_attribute_docstrings=True, hide_input_in_errors=True)
+    never_reset: ClassVar[tuple[str, ...]] = ()
+    """The fields that neither null nor --prune resets, besides `enabled` and secrets. The handler sees to them."""
+    depends_on: ClassVar[Mapping[str, tuple[str, ...]]] = {}
+    """The fields whose stored value is not kept if the file changes one of the listed fields."""
 
 
 class InvalidField(InvalidArgument):

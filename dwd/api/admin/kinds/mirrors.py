@@ -18,6 +18,8 @@ _NAME = re.compile(r"(?P<here>\S+) (?P<way>to|from) (?P<remote>[^/\s]+)/(?P<ther
 
 
 class MirrorEntry(Entry):
+    never_reset = ("every_seconds",)
+
     every_seconds: int | None = None
     """The interval between checks. A new mirror gets a week, or ten minutes if it copies into this cluster."""
     delete: bool = False

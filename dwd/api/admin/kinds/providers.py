@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import ClassVar
 
 from dwd.api.admin.kinds.fields import wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
@@ -20,6 +21,8 @@ from dwd.objects.iam.oidc import Provider
 
 
 class ProviderEntry(Entry):
+    depends_on: ClassVar = {"authority": ("issuer",), "key_set": ("issuer",)}
+
     issuer: str
     audiences: Names
     authority: str = ""

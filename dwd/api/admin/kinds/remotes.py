@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from dwd.api.admin import remotes
 from dwd.api.admin.kinds.fields import (
@@ -22,6 +22,8 @@ from dwd.objects.s3client.core.address import AWS_REGION
 
 
 class RemoteEntry(Entry):
+    depends_on: ClassVar = {"source": ("access_key",), "profile": ("source", "access_key"), "access_key": ("source",)}
+
     endpoint: str = ""
     """Empty means AWS."""
     region: str = AWS_REGION

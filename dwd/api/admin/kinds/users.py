@@ -63,8 +63,10 @@ _UNLIMITED = UserQuota()
 
 
 class UserEntry(Entry):
+    never_reset = ("admin", "no_new_buckets")
+
     admin: bool = False
-    """It cannot be changed. The oldest administrator is never pruned."""
+    """It cannot be changed, and an administrator's entry must state it. The oldest administrator is never pruned."""
     enabled: bool = True
     no_new_buckets: bool | None = None
     """True detaches the policy `_own-buckets`, and false attaches it. If omitted, the user keeps what it has.

@@ -54,7 +54,7 @@ from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
 
-_KEPT = Bucket.model_fields.keys() - set(Bucket.removed_by_prune)
+_KEPT = {*Bucket.never_reset, "notification_paths"}
 _NEVER_EMPTY = ("owner", "profile", "compression", "encryption", "ownership", "block_public_access")
 _CACHED_MAX = 256
 _RULE_LISTS = {"lifecycle": "Rules", "cors": "CORSRules"}

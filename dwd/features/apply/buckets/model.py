@@ -127,9 +127,9 @@ class Bucket(Entry):
     """An omitted field keeps its value. Null or --prune removes those from `acl` on."""
 
     model_config = ConfigDict(coerce_numbers_to_str=True)
-    removed_by_prune: ClassVar[tuple[str, ...]] = (
-        *("acl", "policy", "lifecycle", "cors", "website", "tags", "logging", "notifications"),
-        *("encryption_options", "quota", "quota_all_regions", "rules"),
+    never_reset = (
+        *("owner", "owner_grant", "profile", "tier", "criticality", "allow_fallback", "compression", "encryption"),
+        *("named_key", "versioning", "object_lock", "ownership", "block_public_access", "replication"),
     )
     always_exported: ClassVar[tuple[str, ...]] = ("criticality", "allow_fallback", "named_key", "replication")
     """An export states these even at their defaults, so that applying it undoes a later change."""
