@@ -50,7 +50,8 @@ async def test_trust_policy_is_compared_with_the_users_after_the_plan(make_plann
     assert "`any_user`" in await list_problems(trust("*", "ann", "bob"), {})
     assert "not an existing user" in await list_problems(trust("ann", "bob", "eve"), {})
     assert "the `roles` of bob" in await list_problems(trust("ann", "bob"), {"bob": {"roles": None}})
-    assert not await list_problems(trust("ann"), {"bob": {}})
+    assert "the `roles` of bob" in await list_problems(trust("ann"), {"bob": {}})
+    assert not await list_problems(trust("ann"), {"bob": {"roles": []}})
     assert not await list_problems(trust("ann", "bob", "eve"), {"eve": {"roles": ["etl"]}})
     assert not await list_problems(trust("ann"), {"ann": {"roles": ["etl"]}, "owner": {}}, prune=True)
 
