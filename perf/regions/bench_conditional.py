@@ -38,7 +38,7 @@ def measure(store: S3Store, prefix: str, rounds: int) -> dict[str, float]:
     for number in range(rounds):
         key = f"{prefix}/{number}"
         etag = store.put(f"{key}/old", BODY)["e_tag"]
-        requests = {
+        requests: dict[str, Callable[[], object]] = {
             PLAIN: partial(store.put, f"{key}/plain", BODY),
             CREATE: partial(store.put, f"{key}/new", BODY, mode="create"),
             REPLACE: partial(store.put, f"{key}/old", BODY, mode={"e_tag": etag}),
