@@ -62,7 +62,7 @@ def test_provider_commands_change_only_the_given_options(node: Node, tmp_path: P
     ).good()
     changed = node.dwctl("oidc", "set", "fixed", "--audience=b").good()
     assert changed.json["audiences"] == ["b"]
-    assert "pass --jwks-file=" in changed.err
+    assert changed.json["keep_key_set"]
 
 
 async def test_sign_on_changes_only_the_given_options(node: Node, tmp_path: Path) -> None:
