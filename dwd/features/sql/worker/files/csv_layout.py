@@ -29,21 +29,22 @@ _SEP_LINE = re.compile(rb'"?sep=([^\r\n"\x80-\xff])"?[,;\t]*(?:[\r\n]|\Z)', re.I
 _NO_VALUE = MISSING | {""}
 _YEAR = re.compile(r"(19|20)\d\d")
 _DATE_OR_TIME = re.compile(r"\d+[-/.]\d\d?[-/.]\d+.*|\d+:\d\d.*|.*[A-Za-z]{3}.*\d{4}")
-_CERTAIN_NAME = re.compile(
-    r"(?:[a-z]+[ _-])*(?:name|id)|(?:user|first|last|file|host|sur|nick|full)(?:name|id)|(?:[a-z]+_)*"
-    r"(?:abbreviation|answer|artist|brand|capital|category|city|colou?r|column|continent|country|county|currency"
-    r"|definition|department|description|destination|domain|gender|genre|industry|keyword|language|location|meaning"
-    r"|nationality|occupation|origin|prompt|province|question|reason|region|remark|role|sentence|sentiment|sex|size"
-    r"|species|state|status|subject|summary|term|title|topic|town|translation|type|url|value)s?",
-    re.IGNORECASE,
-)
+_CERTAIN_NAME = re.compile(r"(?:[a-z]+[ _-])*(?:name|id)|(?:user|first|last|file|host|sur)(?:name|id)", re.IGNORECASE)
 _USUAL_NAME = re.compile(
-    r"(?:[a-z]+[ _-])*code|(?:account|action|address|author|class|comment|company|customer|date|e-?mail|employee|event"
-    r"|file|group|host|input|item|key|label|level|link|manager|message|model|note|output|owner|path|person|phone"
-    r"|product|project|result|service|source|student|supplier|tag|target|task|team|text|time|user|vendor|word)s?",
+    r"(?:[a-z]+[ _-])*code|key|value|type|title|description|comment|label|category|status|date|time|e-?mail|address"
+    r"|city|country|region|url|path|host|customer|product",
     re.IGNORECASE,
 )
 """Words that often name a column, but are values too."""
+_OTHER_NAME = re.compile(
+    r"(?:[a-z]+_)*(?:account|action|answer|artist|author|brand|capital|class|colou?r|company|continent|county|currency"
+    r"|definition|department|destination|domain|employee|event|file|gender|genre|group|industry|input|item|keyword"
+    r"|language|level|link|location|manager|meaning|message|model|note|occupation|origin|output|owner|person|phone"
+    r"|project|prompt|province|question|reason|result|role|sentence|sentiment|service|size|source|species|state|status"
+    r"|student|subject|summary|supplier|tag|target|task|team|term|text|topic|town|translation|type|user|vendor|word)s?",
+    re.IGNORECASE,
+)
+"""Words that count only beside other columns, since a list of words may begin with any of them."""
 _NOT_IN_NAMES = re.compile(r"[\d@]")
 _CODE = re.compile(r"(?=.*\d)(?:[^a-z\s]+|[a-f\d-]{16,})")
 _STARTS_WITH_NUMBER = re.compile(r"\W*\d")
@@ -273,8 +274,8 @@ def _reject_second_header(rows: Sequence[_Row], path: str, options: Options) -> 
 def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     """Tells whether the first row, which may be the header, could as well be a data row.
 
-    Among text, a header shows by a name like `id` or `colour`, by a word above codes like K-1, or by two weaker signs.
-    Those are words like `customer`, and cells that are written unlike their column. One alone also occurs in data.
+    Among text, a header shows by a name like `id`, by a word above codes like K-1, or by two weaker signs. Those are
+    the usual column names, and cells that are written as names are. One alone also occurs in data.
     """
     if options.keys() & {"header", "names", "columns", "types", "normalize_names", "keep_repeated_headers"}:
         return False
@@ -287,19 +288,18 @@ def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     columns = [(cell, _sample_column(rows, column)) for column, cell in enumerate(cells)]
     names = [cell for cell, values in columns if _is_known_name(cell) and not _are_mostly(_is_known_name, values)]
     is_repeated = len(others) < len(rows) - 1  # the reader then asks for keep_repeated_headers
-    if is_repeated or any(map(_CERTAIN_NAME.fullmatch, names)) or sum(map(_is_known_name, cells)) >= min(2, len(cells)):
+    if is_repeated or any(map(_CERTAIN_NAME.fullmatch, names)) or sum(map(_is_known_name, cells)) > 1:
         return False
     if len(cells) == 1 or any(map(_NOT_IN_NAMES.search, cells)):
-        return True
-    columns = [(cell, values) for cell, values in columns if len(values) > 1]
-    has_codes = any(all(map(_CODE.fullmatch, values)) for _, values in columns)
-    lacks_digits = any(_are_mostly(_NOT_IN_NAMES.search, values) for _, values in columns)
-    lack_capitals = sum(cell.islower() and all(value[0].isupper() for value in values) for cell, values in columns)
-    return not has_codes and len(names) + lacks_digits + lack_capitals < 2
+        return not all(map(_USUAL_NAME.fullmatch, cells))
+    samples = [values for _, values in columns if len(values) > 1]
+    has_codes = any(all(map(_CODE.fullmatch, values)) for values in samples)
+    lacks_digits = any(_are_mostly(_NOT_IN_NAMES.search, values) for values in samples)
+    return not (has_codes or (names and (lacks_digits or all(map(str.islower, cells)))))
 
 
 def _is_known_name(cell: str) -> bool:
-    return bool(_CERTAIN_NAME.fullmatch(cell) or _USUAL_NAME.fullmatch(cell))
+    return any(pattern.fullmatch(cell) for pattern in (_CERTAIN_NAME, _USUAL_NAME, _OTHER_NAME))
 
 
 def _are_mostly(predicate: Callable[[str], object], values: Sequence[str]) -> bool:
