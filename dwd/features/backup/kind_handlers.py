@@ -295,6 +295,8 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
     ) -> BackupPolicyEntry:
         if "hold_bytes" in wanted.model_fields_set and "hold_bytes_fixed" not in wanted.model_fields_set:
             wanted = wanted.model_copy(update={"hold_bytes_fixed": wanted.hold_bytes == HOLD_BYTES_DEFAULT})
+        if current and not wanted.schedule and wanted.window_seconds == current.window_seconds:
+            wanted = wanted.model_copy(update={"window_seconds": 0})  # a kept window ends with its schedule
         if wanted.archive_interval_seconds is not None:
             return wanted
         interval = current.archive_interval_seconds if current else choose_first_interval(wanted.rpo_objective_seconds)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dwd.api.admin.kinds.iam import RoleHandler
+from dwd.api.admin.kinds.iam import PolicyEntry, RoleHandler
 from dwd.api.admin.kinds.providers import ProviderEntry
 from dwd.api.admin.kinds.remotes import RemoteEntry
 from dwd.api.admin.kinds.users import SYSTEM_BUCKETS, KeyEntry, KeyHandler, UserHandler
@@ -79,6 +79,8 @@ async def test_pruned_key_gets_its_secret_back_only_with_its_policy(world):
             ["user_filter"],
         ),
         (RemoteEntry, {"source": "profile", "profile": "p", "region": "r"}, {"access_key": "ann"}, ["region"]),
+        (RemoteEntry, {"endpoint": "https://a", "authority": "pem"}, {"endpoint": "https://b"}, []),
+        (PolicyEntry, {"document": {}, "default_version": "v2"}, {"document": {}, "versions": {"v2": {}}}, []),
         (BackupPolicyEntry, {"repo": "r", "bucket": "a", "prefix": "p/"}, {"repo": "r", "bucket": "b"}, []),
     ],
 )
@@ -90,3 +92,10 @@ def test_value_is_not_kept_if_what_it_belongs_to_changes(model, stored, given, k
 def test_null_lets_the_limit_of_a_backup_policy_follow_the_free_space():
     entry = find_format(BackupPolicyEntry).validate({"repo": "r", "hold_bytes": None})
     assert not BackupPolicyHandler.normalize(None, "p", entry, None).hold_bytes_fixed
+
+
+@pytest.mark.parametrize(("schedule", "window_seconds"), [("weekly", 3600), ("off", 0)])
+def test_kept_window_ends_with_its_schedule(schedule, window_seconds):
+    stored = find_format(BackupPolicyEntry).validate({"repo": "r", "schedule": "daily", "window_seconds": 3600})
+    wanted = find_format(BackupPolicyEntry).validate({"repo": "r", "schedule": schedule, "window_seconds": 3600})
+    assert BackupPolicyHandler.normalize(None, "p", wanted, stored).window_seconds == window_seconds

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from abc import abstractmethod
 from collections.abc import Container, Iterable
+from typing import ClassVar
 
 from pydantic import Field
 
@@ -33,6 +34,8 @@ _SECTIONS = {Entity.POLICY: "policies", Entity.GROUP: "groups", Entity.ROLE: "ro
 
 
 class PolicyEntry(Entry):
+    depends_on: ClassVar = {"default_version": ("versions",)}
+
     document: PolicyDocument
     """An IAM policy without Principal."""
     path: str = "/"

@@ -22,7 +22,12 @@ from dwd.objects.s3client.core.address import AWS_REGION
 
 
 class RemoteEntry(Entry):
-    depends_on: ClassVar = {"source": ("access_key",), "profile": ("source", "access_key"), "access_key": ("source",)}
+    depends_on: ClassVar = {
+        "source": ("access_key",),
+        "profile": ("source", "access_key"),
+        "access_key": ("source",),
+        "authority": ("endpoint",),
+    }
 
     endpoint: str = ""
     """Empty means AWS."""

@@ -279,7 +279,8 @@ class KeyHandler(Handler[KeyEntry]):
         if wanted.expires:
             fields["expires_unix_ms"] = expires = (wanted.expires - _EPOCH) // _MILLISECOND
             if expires <= self.context.clock.unix_ms():
-                raise InvalidField("expires", "the key has expired", hint="remove it, or choose a time in the future")
+                hint = "write `expires: null`, or choose a time in the future"
+                raise InvalidField("expires", "the key has expired", hint=hint)
         if wanted.policy is not None:
             with attribute_errors_to("policy"):
                 fields["policy"] = await iam.validate_policy(encode_policy(wanted.policy), self.context)
