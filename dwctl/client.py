@@ -22,6 +22,7 @@ from dwctl.services import Services
 from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
+lazy from dwctl.probe import diagnose_unreachable
 
 SERVER_NAME = "node.dwd"
 """The DNS name that every node's certificate carries, so that dwctl can verify any node by the same name."""
@@ -140,8 +141,6 @@ def connect(context: ClusterContext, *, warned: set[str] | None = None) -> Itera
             f"no node of this cluster accepts tokens at {', '.join(addresses)}",
             hint="use the `[listen] tokens` address of a running node, and authority.pem from its identity_dir",
         )
-    from dwctl.probe import diagnose_unreachable
-
     raise diagnose_unreachable(addresses, identity)
 
 

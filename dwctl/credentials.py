@@ -13,7 +13,11 @@ import time
 from dataclasses import field
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
+lazy from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from dwctl.context import ClusterContext
 from dwctl.tables import format_utc
@@ -22,9 +26,6 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.key_modes import FIXED_MODES_HINT, is_exposed
 from dwd.base.user_files import read_keys
-
-if TYPE_CHECKING:
-    from cryptography import x509
 
 ANEW = "get a new certificate: run `dwctl operator add NAME --out DIR` as an admin, or `dwd operator-issue` on a node"
 CLOCK = "if the time shown is wrong, correct this machine's clock"
@@ -80,8 +81,6 @@ def read_credentials(context: ClusterContext) -> Credentials:
 
     Raises the same errors as `load_credentials` for all other problems.
     """
-    from cryptography.hazmat.primitives.asymmetric import ec
-
     if context.token is not None:
         raise InvalidArgument(
             "context.no_certificate",
@@ -173,8 +172,6 @@ def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | N
 
     `kind` is the expected type of holder, such as "operator". A certificate of another type also gives None.
     """
-    from cryptography import x509
-
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound, ValueError:
@@ -186,14 +183,10 @@ def identity_of(certificate: x509.Certificate, kind: str) -> tuple[str, str] | N
 
 def is_issued_by(certificate: x509.Certificate, authority_pem: bytes) -> bool:
     """Returns whether one of the authorities in `authority_pem` signed the certificate."""
-    from cryptography import x509
-
     return _find_issuer(certificate, x509.load_pem_x509_certificates(authority_pem)) is not None
 
 
 def _find_issuer(certificate: x509.Certificate, authorities: list[x509.Certificate]) -> x509.Certificate | None:
-    from cryptography.exceptions import InvalidSignature
-
     for authority in authorities:
         try:
             certificate.verify_directly_issued_by(authority)
@@ -212,8 +205,6 @@ def _to_unix_ms(moment: datetime) -> int:
 
 
 def _parse_certificates(path: Path, content: bytes) -> list[x509.Certificate]:
-    from cryptography import x509
-
     try:
         certificates = x509.load_pem_x509_certificates(content)
     except ValueError as error:
@@ -224,9 +215,6 @@ def _parse_certificates(path: Path, content: bytes) -> list[x509.Certificate]:
 
 
 def _parse_private_key(path: Path, content: bytes) -> object:
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
     try:
         return load_pem_private_key(content, password=None)
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:

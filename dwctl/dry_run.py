@@ -5,15 +5,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from google.protobuf.message import Message
 
 from dwctl.invocation import current_invocation
 from dwd.base.documents import field_value
 from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import escape_invisible
-
-if TYPE_CHECKING:
-    from google.protobuf.message import Message
 
 _SECRET = re.compile(r"secret|token|identity|password|credential|private_key|^chain$")
 """The fields that may hold a secret. One file may hold both a certificate chain and its key."""

@@ -7,6 +7,9 @@ import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any
+lazy import csv
+
+lazy import yaml
 
 SCHEMA_VERSION = 1
 """The schema version of JSON and YAML output.
@@ -30,7 +33,6 @@ def json_line(document: Mapping[str, Any]) -> str:
 
 def yaml_text(document: Mapping[str, Any]) -> str:
     """Returns the document as YAML. It starts with `---`, because a command may print several."""
-    import yaml
 
     class Dumper(yaml.SafeDumper):
         """A YAML dumper for JSON values that also writes a Decimal with all its digits."""
@@ -51,8 +53,6 @@ def _to_plain_data(value: object) -> object:
 
 def csv_lines(rows: Iterable[Sequence[str]]) -> str:
     """Formats the rows as CSV, with the quoting of RFC 4180 and Unix line endings."""
-    import csv
-
     lines = []
     for row in rows:
         csv.writer(line := io.StringIO()).writerow(row)  # a writer quotes only the line ends that it uses itself

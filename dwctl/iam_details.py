@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 
 def list_details(details: admin_pb2.IamDetails) -> list[tuple[str, str]]:

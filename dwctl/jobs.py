@@ -12,7 +12,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -33,9 +33,10 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.views.job_display import Seen, Show, open_job_display
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import jobs_pb2
+lazy from dwctl.credentials import now_unix_ms
+lazy from dwd.base.instants import explain_parsed_time
+lazy from dwd.base.job_arguments import normalize_arguments
+lazy from dwd.pb.admin.v1 import jobs_pb2
 
 DryRunFlag = Annotated[bool, typer.Option("--dry-run", help="Show the plan without running it.")]
 WaitFlag = Annotated[
@@ -146,10 +147,6 @@ def drop_empty(**arguments: str | None) -> dict[str, str]:
 
 def prepare_job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
     """Normalizes the job's arguments, and prints how --at or --since was interpreted. Raises InvalidArgument."""
-    from dwctl.credentials import now_unix_ms
-    from dwd.base.instants import explain_parsed_time
-    from dwd.base.job_arguments import normalize_arguments
-
     arguments = normalize_arguments(kind, typed, now_unix_ms())
     for name in ("at", "since"):
         is_rewritten = arguments.get(name) != typed.get(name)

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+
+lazy from google.protobuf.message import Message
 
 from dwctl.output import Output
 from dwctl.session import as_document
 from dwd.base.escaping import escape_invisible
-
-if TYPE_CHECKING:
-    from google.protobuf.message import Message
 
 
 def print_key_list[Entry: "Message"](

@@ -8,15 +8,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Console, Group, RenderableType
+lazy from rich.live import Live
+lazy from rich.text import Text
 
 from dwctl.output import Output
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
-
-if TYPE_CHECKING:
-    from rich.console import Console, RenderableType
-
-    from dwctl.client import AdminClient
+lazy from dwctl.client import AdminClient
 
 REFRESH_SECONDS = 1.0
 
@@ -67,10 +66,6 @@ def show[Answer](
     `draw` receives the answer and the number of lines available. While no node responds, the last page stays visible
     below a notice.
     """
-    from rich.console import Group
-    from rich.live import Live
-    from rich.text import Text
-
     last: Answer | None = None
     with Live(console=console, auto_refresh=False) as live:
         size = console.size

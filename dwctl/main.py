@@ -6,6 +6,10 @@ from dwd.base.requirements import exit_if_unsupported
 
 exit_if_unsupported()  # before the imports that would fail less clearly
 
+# These wait until `main` has made their own imports lazy. An old Python could not parse the keyword `lazy`.
+__lazy_modules__ = ("typer", "dwctl.cmdline.dispatch", "dwctl.commands", "dwctl.output", "dwctl.cmdline.completer")
+
+import atexit
 import gc
 import os
 import re
@@ -15,6 +19,7 @@ from typing import Annotated
 
 import typer
 
+from dwctl.cmdline.completer import completions
 from dwctl.cmdline.dispatch import run
 from dwctl.commands import completion
 from dwctl.output import Output, print_exact, print_line
@@ -23,12 +28,17 @@ from dwd.base.escaping import escape_unencodable
 from dwd.base.exits import Exit, exit_code
 from dwd.base.version import VERSION
 
-INTERRUPTIONS = (KeyboardInterrupt, typer.Abort)
 INTERRUPTED = 130
 PIPE_CLOSED = 141
 """The exit code after a closed pipe. As in shells, it is 128 plus the number of the signal, SIGPIPE."""
 COLLECT_AFTER_OBJECTS = 100_000
 """The garbage collector's threshold. Startup allocates fewer objects than this, so it triggers no collection."""
+LAZY_IMPORTERS = ("dwctl.", "dwd.base.", "cryptography.", "grpc.", "typer.")
+"""The packages whose imports are all put off until first use, as are those of the standard library.
+
+Hazard: a package does not belong here if it imports modules for their side effects. The daemon's features do, to
+register what they declare, and so does generated protobuf code.
+"""
 GROUPS = {
     "cluster": ("dwctl.commands.cluster.verbs", "Manage the cluster: status, tier, verify, recover."),
     "node": ("dwctl.commands.node.verbs", "Manage nodes: list, join-token, drain, replace, remove."),
@@ -159,15 +169,16 @@ OVERVIEW = {"--help", "-h", "--version"}
 
 If the command line starts with one of these options, the groups' subcommands are not loaded.
 """
-VersionFlag = Annotated[
-    bool,
-    typer.Option(
-        "--version", is_eager=True, callback=lambda asked: print_version(asked=asked), help="Print the version."
-    ),
-]
 
 
-def options(_version: VersionFlag = False) -> None:
+def options(
+    _version: Annotated[
+        bool,
+        typer.Option(
+            "--version", is_eager=True, callback=lambda asked: print_version(asked=asked), help="Print the version."
+        ),
+    ] = False,
+) -> None:
     """Operate a dwd storage cluster."""
 
 
@@ -212,34 +223,44 @@ def command_tree(first_word: str = "") -> typer.Typer:
 
 
 def main() -> None:
-    """Runs the command, prints any error with its hint, and exits with the matching code."""
+    """Sets up the process for a short life, runs its command line, and exits."""
+    sys.set_lazy_imports_filter(_may_import_lazily)
+    sys.set_lazy_imports("all")
+    gc.set_threshold(COLLECT_AFTER_OBJECTS)
+    atexit.register(gc.freeze)  # or Python would search all modules for garbage several times while it exits
+    sys.exit(run_command_line(sys.argv[1:]))
+
+
+def run_command_line(words: list[str]) -> int:
+    """Runs the command, prints any error with its hint, and returns the matching exit code."""
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # read when grpc is imported; its core else prints to stderr
     escape_unencodable(sys.stdout)
-    words, thresholds = sys.argv[1:], gc.get_threshold()
-    gc.set_threshold(COLLECT_AFTER_OBJECTS)
     try:
-        sys.exit(_print_completions(words) if completion.VARIABLE in os.environ else _run(words))
+        return _print_completions(words) if completion.VARIABLE in os.environ else _run(words)
     except BrokenPipeError:
         for stream in (sys.stdout, sys.stderr):  # what is left in them would fail again when Python ends
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
-        sys.exit(PIPE_CLOSED)
-    except INTERRUPTIONS:
-        sys.exit(INTERRUPTED)
-    finally:
-        gc.set_threshold(*thresholds)
+        return PIPE_CLOSED
+    except KeyboardInterrupt:
+        return INTERRUPTED
+
+
+def _may_import_lazily(importer: str | None, _imported: str, _names: tuple[str, ...] | None) -> bool:
+    name = importer or ""
+    return f"{name}.".startswith(LAZY_IMPORTERS) or name.partition(".")[0] in sys.stdlib_module_names
 
 
 def _run(words: list[str]) -> int:
     try:
         return run(command_tree, words)
+    except typer.Abort:
+        return INTERRUPTED
     except DwError as error:  # the line was not understood, so its options are looked for as text
         Output(as_json=bool(re.search(r" --(json|output[ =](json|yaml)) ", f" {' '.join(words)} "))).error(error)
         return exit_code(error)
 
 
 def _print_completions(words: list[str]) -> int:
-    from dwctl.cmdline.completer import completions
-
     for line in completions(command_tree, words):
         print_exact(line)
     return Exit.DONE

@@ -12,13 +12,12 @@ import codecs
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TextIO
+from typing import Any, TextIO
+lazy from textwrap import wrap
 
-from dwd.base.frozen import frozen
-
-if TYPE_CHECKING:
-    from rich.console import Console
-    from rich.progress import Progress
+lazy from rich import progress as parts
+lazy from rich.console import Console
+lazy from rich.text import Text
 
 from dwctl import forms
 from dwctl.invocation import Form, current_invocation
@@ -26,7 +25,10 @@ from dwctl.tables import Line, Table, lay_out_table, list_row_identifiers, to_ts
 from dwd.base.errors import DwError, FieldValue, SafetyRefused
 from dwd.base.escaping import escape_invisible, escape_lines, has_controls
 from dwd.base.exits import report
+from dwd.base.frozen import frozen
 from dwd.base.terminal import apply_style, has_colours, terminal_width
+lazy from dwctl.rich_console import EscapingConsole
+lazy from dwd.base.formats.spreadsheets import escape_csv_formulas
 
 DOCUMENTS = frozenset({Form.JSON, Form.YAML})
 """The output formats in which errors are machine-readable too.
@@ -60,13 +62,9 @@ class Output:
         return Output() if can_ask() else self
 
     def console(self) -> Console:
-        from dwctl.rich_console import EscapingConsole
-
         return EscapingConsole()
 
     def create_stderr_console(self) -> Console:
-        from dwctl.rich_console import EscapingConsole
-
         return EscapingConsole(stderr=True)
 
     def print_result(self, document: Mapping[str, Any], human: str) -> None:
@@ -121,10 +119,8 @@ class Output:
             print_line("")
             self.table(section, document)
 
-    def progress(self, *, unit: str = "bytes") -> Progress:
+    def progress(self, *, unit: str = "bytes") -> parts.Progress:
         """Returns a progress bar on stderr. It is disabled for scripts and when stderr is not a terminal."""
-        from rich import progress as parts
-
         if unit == "bytes":
             counts: tuple[parts.ProgressColumn, ...] = (
                 parts.DownloadColumn(binary_units=True),
@@ -163,8 +159,6 @@ class Output:
         if self.as_json or not sys.stderr.isatty():
             yield self.note
             return
-        from rich.text import Text
-
         with self.create_stderr_console().status("starting") as status:
             yield lambda text: status.update(Text(escape_invisible(text)))
 
@@ -199,8 +193,6 @@ def _print_csv(header: list[str], rows: Sequence[Sequence[str]]) -> None:
 
 def print_csv(records: str) -> None:
     """Prints complete CSV records. Spreadsheet formulas are escaped unless raw CSV was requested."""
-    from dwd.base.formats.spreadsheets import escape_csv_formulas
-
     print_exact(records if current_invocation().raw_csv else escape_csv_formulas(records), end="")
 
 
@@ -226,8 +218,6 @@ def _wrap_line(line: str, width: int) -> str:
     body = line.rstrip("\n")
     if len(body) <= width:
         return line
-    from textwrap import wrap
-
     indent = " " * (len(body) - len(body.lstrip()))
     parts = wrap(
         body.lstrip(),

@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument
 from dwd.base.escaping import escape_invisible
@@ -16,10 +15,8 @@ from dwd.base.parse_limits import count_values
 from dwd.base.step_titles import step_title
 from dwd.base.units import MIB
 from dwd.base.user_files import read_text
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import jobs_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import jobs_pb2
 
 PLAN_SECONDS = 60.0
 _SLOW_PLANS = {"upgrade.roll": 330.0, "upgrade.rollback": 330.0, "upgrade.regions": 600.0}

@@ -18,6 +18,9 @@ from collections.abc import Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from enum import IntEnum
+lazy import os
+
+lazy from cryptography import x509
 
 from dwctl.credentials import ANEW, CLOCK, Credentials, identity_of, is_issued_by, now_unix_ms
 from dwctl.tables import format_utc
@@ -119,8 +122,6 @@ def _build_tls_context(pair: str) -> ssl.SSLContext:
 
 def _find_certificate_problem(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
     """Returns the problem with the peer's certificate, or None."""
-    from cryptography import x509
-
     certificate = x509.load_der_x509_certificate(theirs) if theirs else None
     identity = identity_of(certificate, "node") if certificate is not None else None
     if certificate is None or identity is None:
@@ -249,6 +250,4 @@ def _resolve(host: str) -> list[str]:
 
 
 def _open_private(path: str, flags: int) -> int:
-    import os
-
     return os.open(path, flags, 0o600)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.session import Client, as_document
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import lifecycle_pb2
+lazy from dwd.pb.admin.v1 import lifecycle_pb2
 
 HolderArgument = Annotated[str, typer.Argument(help="Name of the bucket or user.")]
 BytesOption = Annotated[

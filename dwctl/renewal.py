@@ -12,7 +12,17 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    load_pem_private_key,
+)
+lazy from cryptography.x509.oid import NameOID
 
 from dwctl.context import ClusterContext
 from dwctl.credentials import Credentials, now_unix_ms, read_credentials
@@ -20,10 +30,8 @@ from dwctl.files import write_atomically
 from dwctl.trust import update_trusted_cas
 from dwd.base.crypto_policy import CURVE
 from dwd.base.errors import DwError, StorageFailed
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import operators_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import operators_pb2
 
 RENEW_SECONDS = 3.0
 RETRY_SECONDS = 600.0
@@ -55,21 +63,12 @@ def renew(
 
 def new_key() -> bytes:
     """Generates a PEM private key, which never leaves this machine."""
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-
     key = ec.generate_private_key(getattr(ec, CURVE)())
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
 def certificate_request(key: bytes) -> bytes:
     """Builds a PEM certificate signing request for `key`. The signer decides the subject name."""
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
-    from cryptography.x509.oid import NameOID
-
     private = load_pem_private_key(key, password=None)
     if not isinstance(private, ec.EllipticCurvePrivateKey):
         raise DwError("context.key_kind", "the operator's key is not a P-256 key", hint="create a new key")

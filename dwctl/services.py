@@ -5,74 +5,73 @@ Each service is imported on first use, because a command needs only one or two.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import cached_property
 from importlib import import_module
 from types import ModuleType
-from typing import TYPE_CHECKING, Any
 
 import grpc
 
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import (
-        access_pb2_grpc,
-        admin_pb2_grpc,
-        advisories_pb2_grpc,
-        alert_channels_pb2_grpc,
-        alerts_pb2_grpc,
-        approvals_pb2_grpc,
-        attestation_pb2_grpc,
-        audit_pb2_grpc,
-        backups_pb2_grpc,
-        browsing_pb2_grpc,
-        bucket_configuration_pb2_grpc,
-        bucket_regions_pb2_grpc,
-        bulk_pb2_grpc,
-        classes_pb2_grpc,
-        cluster_file_pb2_grpc,
-        compliance_pb2_grpc,
-        conflicts_pb2_grpc,
-        consensus_pb2_grpc,
-        console_pb2_grpc,
-        devices_pb2_grpc,
-        diagnosis_pb2_grpc,
-        drills_pb2_grpc,
-        events_pb2_grpc,
-        failover_pb2_grpc,
-        geo_pb2_grpc,
-        heal_pb2_grpc,
-        iam_pb2_grpc,
-        incidents_pb2_grpc,
-        jobs_pb2_grpc,
-        keys_pb2_grpc,
-        layout_pb2_grpc,
-        ldap_pb2_grpc,
-        lifecycle_pb2_grpc,
-        metrics_pb2_grpc,
-        monitor_pb2_grpc,
-        operators_pb2_grpc,
-        placement_pb2_grpc,
-        profiles_pb2_grpc,
-        region_upgrades_pb2_grpc,
-        regions_pb2_grpc,
-        remotes_pb2_grpc,
-        repositories_pb2_grpc,
-        restores_pb2_grpc,
-        reviews_pb2_grpc,
-        runbooks_pb2_grpc,
-        settings_pb2_grpc,
-        shards_pb2_grpc,
-        siem_pb2_grpc,
-        slos_pb2_grpc,
-        sql_pb2_grpc,
-        sql_views_pb2_grpc,
-        tokens_pb2_grpc,
-        topology_pb2_grpc,
-        trash_pb2_grpc,
-        undo_pb2_grpc,
-        upgrades_pb2_grpc,
-        usage_pb2_grpc,
-        validation_pb2_grpc,
-    )
+lazy from dwd.pb.admin.v1 import (
+    access_pb2_grpc,
+    admin_pb2_grpc,
+    advisories_pb2_grpc,
+    alert_channels_pb2_grpc,
+    alerts_pb2_grpc,
+    approvals_pb2_grpc,
+    attestation_pb2_grpc,
+    audit_pb2_grpc,
+    backups_pb2_grpc,
+    browsing_pb2_grpc,
+    bucket_configuration_pb2_grpc,
+    bucket_regions_pb2_grpc,
+    bulk_pb2_grpc,
+    classes_pb2_grpc,
+    cluster_file_pb2_grpc,
+    compliance_pb2_grpc,
+    conflicts_pb2_grpc,
+    consensus_pb2_grpc,
+    console_pb2_grpc,
+    devices_pb2_grpc,
+    diagnosis_pb2_grpc,
+    drills_pb2_grpc,
+    events_pb2_grpc,
+    failover_pb2_grpc,
+    geo_pb2_grpc,
+    heal_pb2_grpc,
+    iam_pb2_grpc,
+    incidents_pb2_grpc,
+    jobs_pb2_grpc,
+    keys_pb2_grpc,
+    layout_pb2_grpc,
+    ldap_pb2_grpc,
+    lifecycle_pb2_grpc,
+    metrics_pb2_grpc,
+    monitor_pb2_grpc,
+    operators_pb2_grpc,
+    placement_pb2_grpc,
+    profiles_pb2_grpc,
+    region_upgrades_pb2_grpc,
+    regions_pb2_grpc,
+    remotes_pb2_grpc,
+    repositories_pb2_grpc,
+    restores_pb2_grpc,
+    reviews_pb2_grpc,
+    runbooks_pb2_grpc,
+    settings_pb2_grpc,
+    shards_pb2_grpc,
+    siem_pb2_grpc,
+    slos_pb2_grpc,
+    sql_pb2_grpc,
+    sql_views_pb2_grpc,
+    tokens_pb2_grpc,
+    topology_pb2_grpc,
+    trash_pb2_grpc,
+    undo_pb2_grpc,
+    upgrades_pb2_grpc,
+    usage_pb2_grpc,
+    validation_pb2_grpc,
+)
 
 PACKAGE = "dwd.pb.admin.v1"
 
@@ -81,8 +80,8 @@ def _make_messages_property(file: str) -> cached_property[ModuleType]:
     return cached_property(lambda _: import_module(f"{PACKAGE}.{file}_pb2"))
 
 
-def _make_stub_property(file: str, name: str) -> cached_property[Any]:
-    return cached_property(lambda self: getattr(import_module(f"{PACKAGE}.{file}_pb2_grpc"), name)(self.channel))
+def _make_stub_property[Stub](get_class: Callable[[], Callable[[grpc.Channel], Stub]]) -> cached_property[Stub]:
+    return cached_property(lambda self: get_class()(self.channel))
 
 
 class Services:
@@ -92,140 +91,118 @@ class Services:
         self.channel = channel
 
     pb = _make_messages_property("admin")
-    stub: cached_property[admin_pb2_grpc.AdminStub] = _make_stub_property("admin", "AdminStub")
+    stub = _make_stub_property(lambda: admin_pb2_grpc.AdminStub)
     advisories_pb = _make_messages_property("advisories")
-    advisories: cached_property[advisories_pb2_grpc.AdvisoriesStub] = _make_stub_property(
-        "advisories", "AdvisoriesStub"
-    )
+    advisories = _make_stub_property(lambda: advisories_pb2_grpc.AdvisoriesStub)
     alerts_pb = _make_messages_property("alerts")
-    alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _make_stub_property("alerts", "AlertsStub")
+    alerts = _make_stub_property(lambda: alerts_pb2_grpc.AlertsStub)
     ldap_pb = _make_messages_property("ldap")
-    ldap: cached_property[ldap_pb2_grpc.LdapStub] = _make_stub_property("ldap", "LdapStub")
+    ldap = _make_stub_property(lambda: ldap_pb2_grpc.LdapStub)
     approvals_pb = _make_messages_property("approvals")
-    approvals: cached_property[approvals_pb2_grpc.ApprovalsStub] = _make_stub_property("approvals", "ApprovalsStub")
+    approvals = _make_stub_property(lambda: approvals_pb2_grpc.ApprovalsStub)
     siem_pb = _make_messages_property("siem")
-    siem: cached_property[siem_pb2_grpc.SiemStub] = _make_stub_property("siem", "SiemStub")
+    siem = _make_stub_property(lambda: siem_pb2_grpc.SiemStub)
     alert_channels_pb = _make_messages_property("alert_channels")
-    alert_channels: cached_property[alert_channels_pb2_grpc.AlertChannelsStub] = _make_stub_property(
-        "alert_channels", "AlertChannelsStub"
-    )
+    alert_channels = _make_stub_property(lambda: alert_channels_pb2_grpc.AlertChannelsStub)
     audit_pb = _make_messages_property("audit")
-    audit: cached_property[audit_pb2_grpc.AuditStub] = _make_stub_property("audit", "AuditStub")
+    audit = _make_stub_property(lambda: audit_pb2_grpc.AuditStub)
     cluster_file_pb = _make_messages_property("cluster_file")
-    cluster_file: cached_property[cluster_file_pb2_grpc.ClusterFileStub] = _make_stub_property(
-        "cluster_file", "ClusterFileStub"
-    )
+    cluster_file = _make_stub_property(lambda: cluster_file_pb2_grpc.ClusterFileStub)
     trash_pb = _make_messages_property("trash")
-    trash: cached_property[trash_pb2_grpc.TrashStub] = _make_stub_property("trash", "TrashStub")
+    trash = _make_stub_property(lambda: trash_pb2_grpc.TrashStub)
     undo_pb = _make_messages_property("undo")
-    undo: cached_property[undo_pb2_grpc.UndoStub] = _make_stub_property("undo", "UndoStub")
+    undo = _make_stub_property(lambda: undo_pb2_grpc.UndoStub)
     classes_pb = _make_messages_property("classes")
-    classes: cached_property[classes_pb2_grpc.DataClassesStub] = _make_stub_property("classes", "DataClassesStub")
+    classes = _make_stub_property(lambda: classes_pb2_grpc.DataClassesStub)
     attestation_pb = _make_messages_property("attestation")
-    attestation: cached_property[attestation_pb2_grpc.AttestationStub] = _make_stub_property(
-        "attestation", "AttestationStub"
-    )
+    attestation = _make_stub_property(lambda: attestation_pb2_grpc.AttestationStub)
     incidents_pb = _make_messages_property("incidents")
-    incidents: cached_property[incidents_pb2_grpc.IncidentsStub] = _make_stub_property("incidents", "IncidentsStub")
+    incidents = _make_stub_property(lambda: incidents_pb2_grpc.IncidentsStub)
     reviews_pb = _make_messages_property("reviews")
-    reviews: cached_property[reviews_pb2_grpc.AccessReviewsStub] = _make_stub_property("reviews", "AccessReviewsStub")
+    reviews = _make_stub_property(lambda: reviews_pb2_grpc.AccessReviewsStub)
     raft_pb = _make_messages_property("consensus")
-    raft: cached_property[consensus_pb2_grpc.ConsensusStub] = _make_stub_property("consensus", "ConsensusStub")
+    raft = _make_stub_property(lambda: consensus_pb2_grpc.ConsensusStub)
     console_pb = _make_messages_property("console")
-    console: cached_property[console_pb2_grpc.ConsoleStub] = _make_stub_property("console", "ConsoleStub")
+    console = _make_stub_property(lambda: console_pb2_grpc.ConsoleStub)
     geo_pb = _make_messages_property("geo")
-    geo: cached_property[geo_pb2_grpc.GeoStub] = _make_stub_property("geo", "GeoStub")
+    geo = _make_stub_property(lambda: geo_pb2_grpc.GeoStub)
     browsing_pb = _make_messages_property("browsing")
-    browsing: cached_property[browsing_pb2_grpc.BrowsingStub] = _make_stub_property("browsing", "BrowsingStub")
+    browsing = _make_stub_property(lambda: browsing_pb2_grpc.BrowsingStub)
     bulk_pb = _make_messages_property("bulk")
-    bulk: cached_property[bulk_pb2_grpc.BulkStub] = _make_stub_property("bulk", "BulkStub")
+    bulk = _make_stub_property(lambda: bulk_pb2_grpc.BulkStub)
     compliance_pb = _make_messages_property("compliance")
-    compliance: cached_property[compliance_pb2_grpc.ComplianceStub] = _make_stub_property(
-        "compliance", "ComplianceStub"
-    )
+    compliance = _make_stub_property(lambda: compliance_pb2_grpc.ComplianceStub)
     conflicts_pb = _make_messages_property("conflicts")
-    conflicts: cached_property[conflicts_pb2_grpc.ConflictsStub] = _make_stub_property("conflicts", "ConflictsStub")
+    conflicts = _make_stub_property(lambda: conflicts_pb2_grpc.ConflictsStub)
     heal_pb = _make_messages_property("heal")
-    healing: cached_property[heal_pb2_grpc.HealingStub] = _make_stub_property("heal", "HealingStub")
+    healing = _make_stub_property(lambda: heal_pb2_grpc.HealingStub)
     layout_pb = _make_messages_property("layout")
-    layouts: cached_property[layout_pb2_grpc.LayoutsStub] = _make_stub_property("layout", "LayoutsStub")
+    layouts = _make_stub_property(lambda: layout_pb2_grpc.LayoutsStub)
     keys_pb = _make_messages_property("keys")
-    keys: cached_property[keys_pb2_grpc.KeysStub] = _make_stub_property("keys", "KeysStub")
+    keys = _make_stub_property(lambda: keys_pb2_grpc.KeysStub)
     placement_pb = _make_messages_property("placement")
-    placement: cached_property[placement_pb2_grpc.PlacementStub] = _make_stub_property("placement", "PlacementStub")
+    placement = _make_stub_property(lambda: placement_pb2_grpc.PlacementStub)
     profiles_pb = _make_messages_property("profiles")
-    profiles: cached_property[profiles_pb2_grpc.ProfilesStub] = _make_stub_property("profiles", "ProfilesStub")
+    profiles = _make_stub_property(lambda: profiles_pb2_grpc.ProfilesStub)
     validation_pb = _make_messages_property("validation")
-    validation: cached_property[validation_pb2_grpc.ValidationStub] = _make_stub_property(
-        "validation", "ValidationStub"
-    )
+    validation = _make_stub_property(lambda: validation_pb2_grpc.ValidationStub)
     access_pb = _make_messages_property("access")
-    access: cached_property[access_pb2_grpc.BucketAccessStub] = _make_stub_property("access", "BucketAccessStub")
+    access = _make_stub_property(lambda: access_pb2_grpc.BucketAccessStub)
     configuration_pb = _make_messages_property("bucket_configuration")
-    configuration: cached_property[bucket_configuration_pb2_grpc.BucketConfigurationStub] = _make_stub_property(
-        "bucket_configuration", "BucketConfigurationStub"
-    )
+    configuration = _make_stub_property(lambda: bucket_configuration_pb2_grpc.BucketConfigurationStub)
     iam_pb = _make_messages_property("iam")
-    iam: cached_property[iam_pb2_grpc.IamStub] = _make_stub_property("iam", "IamStub")
+    iam = _make_stub_property(lambda: iam_pb2_grpc.IamStub)
     devices_pb = _make_messages_property("devices")
-    devices: cached_property[devices_pb2_grpc.DevicesStub] = _make_stub_property("devices", "DevicesStub")
+    devices = _make_stub_property(lambda: devices_pb2_grpc.DevicesStub)
     diagnosis_pb = _make_messages_property("diagnosis")
-    diagnosis: cached_property[diagnosis_pb2_grpc.DiagnosisStub] = _make_stub_property("diagnosis", "DiagnosisStub")
+    diagnosis = _make_stub_property(lambda: diagnosis_pb2_grpc.DiagnosisStub)
     metrics_pb = _make_messages_property("metrics")
-    metrics: cached_property[metrics_pb2_grpc.MetricsStub] = _make_stub_property("metrics", "MetricsStub")
+    metrics = _make_stub_property(lambda: metrics_pb2_grpc.MetricsStub)
     usage_pb = _make_messages_property("usage")
-    usage: cached_property[usage_pb2_grpc.DiskUsageStub] = _make_stub_property("usage", "DiskUsageStub")
+    usage = _make_stub_property(lambda: usage_pb2_grpc.DiskUsageStub)
     monitor_pb = _make_messages_property("monitor")
-    monitor: cached_property[monitor_pb2_grpc.MonitorStub] = _make_stub_property("monitor", "MonitorStub")
+    monitor = _make_stub_property(lambda: monitor_pb2_grpc.MonitorStub)
     operators_pb = _make_messages_property("operators")
-    operators: cached_property[operators_pb2_grpc.OperatorsStub] = _make_stub_property("operators", "OperatorsStub")
+    operators = _make_stub_property(lambda: operators_pb2_grpc.OperatorsStub)
     runbooks_pb = _make_messages_property("runbooks")
-    runbooks: cached_property[runbooks_pb2_grpc.RunbooksStub] = _make_stub_property("runbooks", "RunbooksStub")
+    runbooks = _make_stub_property(lambda: runbooks_pb2_grpc.RunbooksStub)
     settings_pb = _make_messages_property("settings")
-    settings: cached_property[settings_pb2_grpc.ClusterSettingsStub] = _make_stub_property(
-        "settings", "ClusterSettingsStub"
-    )
+    settings = _make_stub_property(lambda: settings_pb2_grpc.ClusterSettingsStub)
     drills_pb = _make_messages_property("drills")
-    drills: cached_property[drills_pb2_grpc.DrillsStub] = _make_stub_property("drills", "DrillsStub")
+    drills = _make_stub_property(lambda: drills_pb2_grpc.DrillsStub)
     events_pb = _make_messages_property("events")
-    events: cached_property[events_pb2_grpc.EventsStub] = _make_stub_property("events", "EventsStub")
+    events = _make_stub_property(lambda: events_pb2_grpc.EventsStub)
     topology_pb = _make_messages_property("topology")
-    topology: cached_property[topology_pb2_grpc.TopologyStub] = _make_stub_property("topology", "TopologyStub")
+    topology = _make_stub_property(lambda: topology_pb2_grpc.TopologyStub)
     slos_pb = _make_messages_property("slos")
-    slos: cached_property[slos_pb2_grpc.SlosStub] = _make_stub_property("slos", "SlosStub")
+    slos = _make_stub_property(lambda: slos_pb2_grpc.SlosStub)
     sql_pb = _make_messages_property("sql")
-    sql: cached_property[sql_pb2_grpc.SqlStub] = _make_stub_property("sql", "SqlStub")
+    sql = _make_stub_property(lambda: sql_pb2_grpc.SqlStub)
     sql_views_pb = _make_messages_property("sql_views")
-    sql_views: cached_property[sql_views_pb2_grpc.SqlViewsStub] = _make_stub_property("sql_views", "SqlViewsStub")
+    sql_views = _make_stub_property(lambda: sql_views_pb2_grpc.SqlViewsStub)
     tokens_pb = _make_messages_property("tokens")
-    tokens: cached_property[tokens_pb2_grpc.TokensStub] = _make_stub_property("tokens", "TokensStub")
+    tokens = _make_stub_property(lambda: tokens_pb2_grpc.TokensStub)
     upgrades_pb = _make_messages_property("upgrades")
-    upgrades: cached_property[upgrades_pb2_grpc.UpgradesStub] = _make_stub_property("upgrades", "UpgradesStub")
+    upgrades = _make_stub_property(lambda: upgrades_pb2_grpc.UpgradesStub)
     region_upgrades_pb = _make_messages_property("region_upgrades")
-    region_upgrades: cached_property[region_upgrades_pb2_grpc.RegionUpgradesStub] = _make_stub_property(
-        "region_upgrades", "RegionUpgradesStub"
-    )
+    region_upgrades = _make_stub_property(lambda: region_upgrades_pb2_grpc.RegionUpgradesStub)
     shards_pb = _make_messages_property("shards")
-    shards: cached_property[shards_pb2_grpc.ShardsStub] = _make_stub_property("shards", "ShardsStub")
+    shards = _make_stub_property(lambda: shards_pb2_grpc.ShardsStub)
     failover_pb = _make_messages_property("failover")
-    failovers: cached_property[failover_pb2_grpc.FailoversStub] = _make_stub_property("failover", "FailoversStub")
+    failovers = _make_stub_property(lambda: failover_pb2_grpc.FailoversStub)
     restores_pb = _make_messages_property("restores")
-    restores: cached_property[restores_pb2_grpc.RestoresStub] = _make_stub_property("restores", "RestoresStub")
+    restores = _make_stub_property(lambda: restores_pb2_grpc.RestoresStub)
     lifecycle_pb = _make_messages_property("lifecycle")
-    lifecycle: cached_property[lifecycle_pb2_grpc.LifecycleStub] = _make_stub_property("lifecycle", "LifecycleStub")
+    lifecycle = _make_stub_property(lambda: lifecycle_pb2_grpc.LifecycleStub)
     bucket_regions_pb = _make_messages_property("bucket_regions")
-    bucket_regions: cached_property[bucket_regions_pb2_grpc.BucketRegionsStub] = _make_stub_property(
-        "bucket_regions", "BucketRegionsStub"
-    )
+    bucket_regions = _make_stub_property(lambda: bucket_regions_pb2_grpc.BucketRegionsStub)
     regions_pb = _make_messages_property("regions")
-    regions: cached_property[regions_pb2_grpc.RegionsStub] = _make_stub_property("regions", "RegionsStub")
+    regions = _make_stub_property(lambda: regions_pb2_grpc.RegionsStub)
     repositories_pb = _make_messages_property("repositories")
-    repositories: cached_property[repositories_pb2_grpc.RepositoriesStub] = _make_stub_property(
-        "repositories", "RepositoriesStub"
-    )
+    repositories = _make_stub_property(lambda: repositories_pb2_grpc.RepositoriesStub)
     remotes_pb = _make_messages_property("remotes")
-    remotes: cached_property[remotes_pb2_grpc.RemotesStub] = _make_stub_property("remotes", "RemotesStub")
+    remotes = _make_stub_property(lambda: remotes_pb2_grpc.RemotesStub)
     backups_pb = _make_messages_property("backups")
-    backups: cached_property[backups_pb2_grpc.BackupsStub] = _make_stub_property("backups", "BackupsStub")
+    backups = _make_stub_property(lambda: backups_pb2_grpc.BackupsStub)
     jobs_pb = _make_messages_property("jobs")
-    jobs: cached_property[jobs_pb2_grpc.JobsStub] = _make_stub_property("jobs", "JobsStub")
+    jobs = _make_stub_property(lambda: jobs_pb2_grpc.JobsStub)

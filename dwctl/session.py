@@ -8,19 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache, partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
+lazy from google.protobuf.message import Message
 
 from dwctl.context import ClusterContext, NodeEntry, find_cluster, read_store_name, save_discovered_nodes
 from dwctl.invocation import current_invocation
 from dwd.base import documents
-
-if TYPE_CHECKING:
-    from google.protobuf.message import Message
-
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 type Client = "AdminClient"
 """An alias of `AdminClient` that can be used without importing grpc.

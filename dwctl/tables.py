@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
-from typing import TYPE_CHECKING
+
+lazy from rich.text import Text
 
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.terminal import display_width, wrap_to_width
 from dwd.base.units import format_time
-
-if TYPE_CHECKING:
-    from rich.text import Text
 
 ID_CHARS = 8
 """The length of an abbreviated ID on a terminal. Pipes and JSON get full IDs."""
@@ -184,8 +182,6 @@ def lay_out_table(found: Table, width: int) -> list[Line]:
 
 def to_rich_text(found: Table, width: int) -> Text:
     """Lays out the table as `rich` text, for use within a larger page."""
-    from rich.text import Text
-
     return Text("\n", no_wrap=True).join(Text.assemble(*line) for line in lay_out_table(found, width))
 
 

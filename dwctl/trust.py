@@ -8,15 +8,16 @@ from __future__ import annotations
 
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
+lazy from cryptography.exceptions import InvalidSignature
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.serialization import Encoding
 
 from dwctl.context import ClusterContext
 from dwctl.files import write_atomically
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
-
-if TYPE_CHECKING:
-    from cryptography import x509
 
 
 def update_trusted_cas(context: ClusterContext, received: bytes) -> bool:
@@ -56,10 +57,6 @@ def is_certificate_issued_by(context: ClusterContext, authority: str) -> bool:
 
     `authority` is the first 16 hex digits of the CA's SHA-256 fingerprint, as `dwctl cluster authority show` lists it.
     """
-    from cryptography import x509
-    from cryptography.exceptions import InvalidSignature
-    from cryptography.hazmat.primitives import hashes
-
     if context.token is not None:
         return False
     certificate = x509.load_pem_x509_certificate(read_keys(context.certificate))
@@ -77,8 +74,6 @@ def merge(present: bytes, received: bytes) -> bytes:
     The result has all CAs of `received`, followed by the CAs of `present` that are newer than all of those.
     Raises ValueError for invalid PEM.
     """
-    from cryptography import x509
-
     reported = x509.load_pem_x509_certificates(received)
     newest = max(ca.not_valid_before_utc for ca in reported)
     trusted = x509.load_pem_x509_certificates(present) if present else []
@@ -87,6 +82,4 @@ def merge(present: bytes, received: bytes) -> bytes:
 
 
 def _to_pem(certificate: x509.Certificate) -> bytes:
-    from cryptography.hazmat.primitives.serialization import Encoding
-
     return certificate.public_bytes(Encoding.PEM)

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 USERS_PER_PAGE = 1_000
 

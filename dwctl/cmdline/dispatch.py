@@ -17,6 +17,9 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.help_pages import HELP, asks_for_help, build_help_page, is_runnable, list_subcommands
 from dwd.base.terminal import has_colours, terminal_width
+lazy from dwctl import manual
+lazy from dwctl.cmdline.suggestions import suggest_commands
+lazy from dwd.base.help_text import help_text
 
 UsageError: type[Any] = typer.BadParameter.__bases__[0]
 """The exception for invalid options. typer does not export it by name."""
@@ -70,14 +73,10 @@ def _build_usage_hint(name: str, command: Any) -> str:
 
 
 def _print_help(name: str, command: Any) -> None:
-    from dwd.base.help_text import help_text
-
     print_styled(help_text(build_help_page(name, command), terminal_width(sys.stdout), colours=has_colours(sys.stdout)))
 
 
 def _print_manual_topic(topic: str) -> None:
-    from dwctl import manual
-
     if topic != "topics":
         print_exact(manual.render_manual_page(manual.resolve_topic(topic)))
         return
@@ -87,8 +86,6 @@ def _print_manual_topic(topic: str) -> None:
 
 
 def _make_unknown_command_error(load: Load, resolved: tree.Found) -> InvalidArgument:
-    from dwctl.cmdline.suggestions import suggest_commands
-
     name = " ".join(("dwctl", *resolved.path))
     commands = [
         words

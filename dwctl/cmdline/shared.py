@@ -26,6 +26,7 @@ from dwctl.invocation import Form, Invocation, use_invocation
 from dwctl.output import Output
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.exits import exit_code
+lazy from dwd.base.quantities import parse_duration
 
 PREFIX = "shared_"
 _SURROGATE = re.compile("[\ud800-\udfff]")
@@ -155,8 +156,6 @@ def _build_invocation(verb: str, shared: dict[str, Any], *, as_json: bool) -> In
 
 
 def _parse_seconds(text: str) -> int:
-    from dwd.base.quantities import parse_duration  # most command lines do not need it
-
     return parse_duration(text)
 
 

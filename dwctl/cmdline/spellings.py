@@ -17,14 +17,13 @@ import typer
 from dwd.base.choices import match_spelling
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
+lazy from dwd.base.quantities import convert_to_unit
 
 Rewrite = Callable[[str], str]
 _SWITCH = partial(match_spelling, words=("on", "off"))
 
 
 def _convert_to_unit(text: str, unit: str) -> str:
-    from dwd.base.quantities import convert_to_unit  # most command lines do not need it
-
     return convert_to_unit(text, unit)
 
 

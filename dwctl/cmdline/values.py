@@ -19,7 +19,7 @@ import signal
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -29,9 +29,7 @@ from dwctl.files import write_atomically
 from dwctl.users import iter_users
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
+lazy from dwctl.client import AdminClient
 
 LIMIT_SECONDS = 0.3
 CHILD_SECONDS_MAX = 10

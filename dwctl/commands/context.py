@@ -10,7 +10,7 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -25,9 +25,7 @@ from dwctl.trust import replace_trusted_cas
 from dwd.base.errors import AlreadyExists, DwError, NotFound, StorageFailed
 from dwd.base.units import DAY_SECONDS, counted, format_time_left, natural_sort_key
 from dwd.base.user_files import STANDARD_INPUT, read_secret
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.operators_pb2 import WhoAmIReply
+lazy from dwd.pb.admin.v1.operators_pb2 import WhoAmIReply
 
 app = typer.Typer(no_args_is_help=True)
 

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 from dwctl.copying.etags import file_etag
 from dwctl.copying.nodes import Nodes
 from dwd.base.frozen import frozen
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 
 @frozen

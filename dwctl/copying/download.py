@@ -13,7 +13,7 @@ import stat
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, BinaryIO
+from typing import BinaryIO
 
 from dwctl.copying.bucket import Bucket, Listed
 from dwctl.copying.etags import file_etag
@@ -23,10 +23,8 @@ from dwctl.copying.tree import Tree, open_regular, partial_name, split_safe_path
 from dwd.base.errors import Conflict, Corrupt, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import bulk_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import bulk_pb2
 
 RANGE_BYTES = 64 * MIB
 """The maximum number of bytes downloaded in one call.

@@ -7,13 +7,9 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwd.base.errors import DwError, Unavailable
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-
+lazy from dwctl.client import AdminClient
 
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0, 8.0, 15.0)
 """The pauses between retries, in seconds. Together they last longer than a Raft leader election."""

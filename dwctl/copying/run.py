@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from dwctl.copying.bucket import Listed
 from dwctl.copying.nodes import Nodes, Stopped
@@ -19,9 +19,7 @@ from dwd.base import wire
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.limits import BULK_BYTES_MAX, BULK_OBJECTS_MAX, BUNDLED_BYTES_MAX
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.bulk_pb2 import BulkResult
+lazy from dwd.pb.admin.v1.bulk_pb2 import BulkResult
 
 SMALL_BYTES_MAX = BUNDLED_BYTES_MAX
 

@@ -11,7 +11,7 @@ import mimetypes
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, BinaryIO, Protocol
+from typing import BinaryIO, Protocol
 
 from dwctl.copying.bucket import Bucket
 from dwctl.copying.etags import md5_of, range_etag, read_chunks
@@ -23,11 +23,8 @@ from dwd.base.errors import Conflict, Corrupt, DwError
 from dwd.base.frozen import frozen
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.units import MIB
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import bulk_pb2
-
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import bulk_pb2
 
 PART_BYTES = 64 * MIB
 """The part size of multipart uploads. A file larger than this is uploaded in parts.

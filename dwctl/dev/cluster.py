@@ -8,7 +8,9 @@ import signal
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy import http.client
+lazy import ssl
 
 from dwctl.context import read_cluster, save_current_context
 from dwctl.dev import processes
@@ -18,11 +20,8 @@ from dwctl.session import connected
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from http.client import HTTPConnection
-
-    from dwd.pb.admin.v1 import admin_pb2, layout_pb2
+lazy from dwd.net.http.tls import new_client_context
+lazy from dwd.pb.admin.v1 import admin_pb2, layout_pb2
 
 READY_SECONDS = 60.0
 SETTLE_SECONDS = 120.0
@@ -222,8 +221,6 @@ def has_started(admin: str) -> bool:
 
 def fetch_http_status(address: str, path: str) -> int:
     """Returns the status of a GET request over HTTP or else HTTPS, or 0 if there is no response."""
-    import http.client
-
     host, _, port = address.rpartition(":")
     for connect in (http.client.HTTPConnection, _connect_without_verification):
         connection = connect(host, int(port), timeout=2)
@@ -239,12 +236,7 @@ def fetch_http_status(address: str, path: str) -> int:
     return 0
 
 
-def _connect_without_verification(host: str, port: int, timeout: float) -> HTTPConnection:
-    import http.client
-    import ssl
-
-    from dwd.net.http.tls import new_client_context
-
+def _connect_without_verification(host: str, port: int, timeout: float) -> http.client.HTTPConnection:
     tls = new_client_context()
     tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - a local probe without secrets
     return http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from rich.console import Console, Group
+lazy from rich.live import Live
 
 from dwctl.context import read_cluster
 from dwctl.dev import processes
@@ -15,10 +18,6 @@ from dwctl.session import cluster_status, connected
 from dwctl.views import status_page
 from dwd.base.errors import DwError
 from dwd.base.units import format_bytes
-
-if TYPE_CHECKING:
-    from rich.console import Console
-    from rich.live import Live
 
 RATE_SAMPLES = 6
 """The number of one-second samples used to compute the write rate."""
@@ -38,8 +37,6 @@ def watch(folder: DevFolder, document: dict[str, Any]) -> None:
         while is_any_running(folder, names):
             time.sleep(REFRESH_SECONDS)
         return
-    from rich.live import Live
-
     with Live(console=console, auto_refresh=False, vertical_overflow="crop") as live:
         while is_any_running(folder, names):
             try:
@@ -66,8 +63,6 @@ def is_any_running(folder: DevFolder, names: list[str]) -> bool:
 
 def _keep_refreshing_view(folder: DevFolder, names: list[str], live: Live, console: Console, lines: list[str]) -> None:
     """Keeps refreshing the view from one node. Raises DwError when that node stops responding."""
-    from rich.console import Group
-
     samples: deque[tuple[float, int]] = deque(maxlen=RATE_SAMPLES)
     with connected(read_cluster(folder.cluster)) as client:
         while is_any_running(folder, names):

@@ -7,6 +7,11 @@ from ipaddress import ip_address
 from time import time
 from typing import cast
 
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes
+lazy from cryptography.hazmat.primitives.asymmetric import ec
+lazy from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
+
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwctl.files import write_atomically
@@ -29,11 +34,6 @@ def ensure_s3_certificate(folder: DevFolder) -> None:
 
 def create_self_signed_certificate(address: str) -> tuple[str, str]:
     """Returns a key and its certificate for localhost and an IP address, both in PEM."""
-    from cryptography import x509
-    from cryptography.hazmat.primitives import hashes
-    from cryptography.hazmat.primitives.asymmetric import ec
-    from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
-
     private = new_key()
     key = cast("ec.EllipticCurvePrivateKey", load_pem_private_key(private, password=None))
     now = datetime.fromtimestamp(time(), UTC)

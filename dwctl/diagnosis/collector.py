@@ -12,7 +12,9 @@ from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from google.protobuf.message import Message
 
 from dwctl.context import NodeEntry
 from dwctl.diagnosis import doctor_page
@@ -21,11 +23,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Line, lay_out_table
 from dwctl.views import status_page
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
-
-if TYPE_CHECKING:
-    from google.protobuf.message import Message
-
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 PIECE_SECONDS = 10.0
 AT_ONCE = 24

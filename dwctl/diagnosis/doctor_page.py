@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Line, Table, table
 from dwd.base.escaping import escape_invisible
 from dwd.base.terminal import wrap_to_width
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 STYLES = {"critical": "bold red", "warning": "bold yellow", "advice": "bold cyan", "passed": "green"}
 FINDINGS_SHOWN_MAX = 5

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from dwctl.gaps import incomplete_error
 from dwctl.output import Output
 from dwctl.session import Client, admin
 from dwd.base.errors import DeadlineExceeded, Unavailable
 from dwd.base.feed_gaps import describe_gaps
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.diagnosis_pb2 import FeedPage, FeedRequest
+lazy from dwd.pb.admin.v1.diagnosis_pb2 import FeedPage, FeedRequest
 
 STREAM_SECONDS = 45.0
 """The timeout of one stream. A node ends it earlier, so only a hung node or a stalled reader reaches this."""

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.session import as_document
 from dwctl.tables import Column, Table, table
 from dwd.base.frozen import frozen
 from dwd.base.units import format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 COLUMNS = (
     *("node", Column(name="part", rank=2), "measure", "of", Column(name="found", is_number=True)),

@@ -6,7 +6,6 @@ import json
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from dwctl.buckets import iter_buckets
 from dwctl.migration.minio_export import BUCKET_FILES
@@ -18,10 +17,8 @@ from dwd.base.errors import DwError
 from dwd.base.formats.minio_policies import describe_stricter_access, is_same_policy
 from dwd.base.seen import ANYTHING
 from dwd.base.units import join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.admin_pb2 import Bucket
-    from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketConfigurationInfo
+lazy from dwd.pb.admin.v1.admin_pb2 import Bucket
+lazy from dwd.pb.admin.v1.bucket_configuration_pb2 import BucketConfigurationInfo
 
 _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
 _SUSPENDED = _ENABLED.replace("Enabled", "Suspended")

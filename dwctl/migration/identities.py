@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
@@ -26,9 +25,7 @@ from dwd.base.formats.minio_policies import (
 )
 from dwd.base.units import join_first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 ROOT_POLICY = "minio-root"
 OWN_BUCKETS = "_own-buckets"

@@ -7,15 +7,13 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.session import Client
 from dwd.base.formats.minio_actions import LISTEN
 from dwd.base.formats.minio_policies import Translation, translate_minio_policy
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
+lazy from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
 
 _ANY_POLICY = '{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}'
 

@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING
 
 from dwctl.interrupts import interrupt_on_termination
 from dwctl.invocation import current_invocation
@@ -24,9 +23,7 @@ from dwctl.runbooks import page
 from dwctl.session import Client, admin
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, OutcomeUnknown
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import runbooks_pb2 as pb
+lazy from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 LOOK_SECONDS = 0.5
 ASK_SECONDS = 2.0

@@ -5,16 +5,17 @@ from __future__ import annotations
 import json
 import sys
 from textwrap import indent
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from rich.markdown import Markdown
+lazy from rich.text import Text
 
 from dwctl.output import Output, print_line
 from dwctl.session import as_document
 from dwctl.tables import format_utc
 from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import runbooks_pb2 as pb
+lazy from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 MARGIN = 11
 _COLOURS = {"done": "green", "planned": "cyan", "skipped": "dim", "failed": "red", "abandoned": "red"}
@@ -40,8 +41,6 @@ def show_step(step: pb.RunbookStep) -> None:
     state, about = step.state.ljust(MARGIN), f"({', '.join(filter(None, facts))})"
     title = f"{step.title} " if step.title else ""
     if sys.stdout.isatty():
-        from rich.text import Text
-
         Output().console().print(Text.assemble((state, _COLOURS.get(step.state, "yellow")), title, (about, "dim")))
     else:
         print_line(state + title + about)
@@ -62,8 +61,6 @@ def show_markdown(text: str) -> None:
     Do not use it for text that contains parameter values, because Markdown rendering could alter them.
     """
     if text and sys.stdout.isatty():
-        from rich.markdown import Markdown
-
         Output().console().print(Markdown(text, hyperlinks=False))
     elif text:
         print_line(text.strip())

@@ -9,13 +9,10 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from dwctl.interrupts import interrupt_on_termination
 from dwd.base.errors import DwError, InvalidArgument
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import runbooks_pb2 as pb
+lazy from dwd.pb.admin.v1 import runbooks_pb2 as pb
 
 COMMAND_SECONDS = 900.0
 PROGRAM = __name__.partition(".")[0] + ".main"

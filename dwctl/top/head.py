@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwctl.tables import Line
 from dwctl.top import cells
 from dwctl.top.lines import justify_line, width_of_line
@@ -12,9 +10,7 @@ from dwctl.top.rates import HISTORY_MAX, Flow, Rates
 from dwctl.views import heal_page, status_page
 from dwd.base.escaping import escape_invisible
 from dwd.base.units import counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 LABEL_CHARS = 9
 FIGURES_CHARS = 57

@@ -11,7 +11,6 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from dwctl.top.page import Picture, render_screen
 from dwctl.top.panels import build_panels
@@ -19,9 +18,7 @@ from dwctl.top.rates import Rates
 from dwctl.top.screen import Screen
 from dwctl.top.view import View
 from dwd.base.errors import DwError
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 LATE_SECONDS = 3.0
 """How late a reply may be before the displayed data is marked as out of date.

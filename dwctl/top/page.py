@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from dwctl.tables import PADDING, Column, Line, Table, select_visible_columns
 from dwctl.top.cells import NUMBER_CHARS
@@ -15,9 +14,7 @@ from dwctl.top.view import KEYS, View
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.terminal import wrap_to_width
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 AIRY_LINES = 36
 """The minimum screen height at which a blank line is added above each panel."""

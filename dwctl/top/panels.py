@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from itertools import starmap
-from typing import TYPE_CHECKING
 
 from dwctl.tables import COLOURS, ID_CHARS, Column, Table, format_utc, table
 from dwctl.top import cells
@@ -17,9 +16,7 @@ from dwctl.views.status_page import group_state
 from dwd.base.frozen import frozen
 from dwd.base.ids import group_kind
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2, alerts_pb2, diagnosis_pb2, events_pb2, jobs_pb2, shards_pb2
 
 HISTORY_CELLS = 24
 SLOW_LOOP_SECONDS = 0.1

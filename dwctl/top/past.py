@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.commands.features.metrics.figures import choose_step_seconds, values_per_step
 from dwctl.session import STATUS_SECONDS, Client, as_document
@@ -13,9 +13,7 @@ from dwctl.top.cells import Cell
 from dwctl.top.panels import EVENT_COLUMNS, Panel, Row, event_row, numeric_column
 from dwd.base.frozen import frozen
 from dwd.base.units import natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import events_pb2, metrics_pb2
+lazy from dwd.pb.admin.v1 import events_pb2, metrics_pb2
 
 SECONDS_MIN = 10
 EVENTS_MAX = 20

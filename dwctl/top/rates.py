@@ -10,10 +10,9 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
 
 HISTORY_MAX = 120
 

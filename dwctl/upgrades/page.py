@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Group, RenderableType
+lazy from rich.text import Text
 
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwctl.views.job_display import Seen, format_job_line
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dwd.pb.admin.v1 import upgrades_pb2
+lazy from dwd.pb.admin.v1 import upgrades_pb2
 
 STAGES = ("leaving", "switching", "catching up", "healing")
 
@@ -78,9 +76,6 @@ def _format_progress(passage: upgrades_pb2.UpgradePassage | None) -> tuple[str, 
 
 def render_status(found: upgrades_pb2.UpgradeStatus, width: int) -> RenderableType:
     """Returns the upgrade status as a `rich` renderable for the live view of `dwctl upgrade status --watch`."""
-    from rich.console import Group
-    from rich.text import Text
-
     summary, *others = status_lines(found)
     head = Text(summary, style="bold yellow" if found.needs_operator else "bold")
     return Group(head, *map(Text, others), Text(), to_rich_text(nodes_table(found), width))

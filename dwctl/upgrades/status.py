@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from dwctl.session import STATUS_SECONDS, Client
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import upgrades_pb2
+lazy from dwd.pb.admin.v1 import upgrades_pb2
 
 
 def fetch_upgrade_status(client: Client, number: int = 0) -> upgrades_pb2.UpgradeStatus:

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, table
 from dwd.base.units import format_bytes, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import geo_pb2
+lazy from dwd.pb.admin.v1 import geo_pb2
 
 _STATE = Column(name="state", is_state=True)
 _FIGURES = tuple(Column(name=name, is_number=True) for name in ("lag", "operations", "bytes", "dead letters"))

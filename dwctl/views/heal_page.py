@@ -6,16 +6,14 @@ The page shows alarms, pending repairs by urgency and by device, and deferred re
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Group, RenderableType
+lazy from rich.text import Text
 
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
-
-if TYPE_CHECKING:
-    from rich.console import Group, RenderableType
-
-    from dwd.pb.admin.v1 import heal_pb2
+lazy from dwd.pb.admin.v1 import heal_pb2
 
 BAR_CELLS = 40
 WHAT = {
@@ -223,9 +221,6 @@ def render_heal_page(
     `most_bytes` is the largest repair backlog seen while watching. It is the total of the progress bar, and 0 hides the
     bar.
     """
-    from rich.console import Group
-    from rich.text import Text
-
     known = found.HasField("degraded")
     style = "bold red" if found.violated else "bold green" if known and not found.degraded else "bold yellow"
     parts: list[RenderableType] = [Text(title(found), style=style)]

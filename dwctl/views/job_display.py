@@ -8,17 +8,16 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+
+lazy from rich import progress as parts
+lazy from rich.progress import Progress
+lazy from rich.text import Text
 
 from dwctl.output import Output
 from dwd.base.frozen import frozen
 from dwd.base.step_titles import step_title
 from dwd.base.units import format_bytes, format_time_left
-
-if TYPE_CHECKING:
-    from rich.progress import Progress
-
-    from dwd.pb.admin.v1 import jobs_pb2
+lazy from dwd.pb.admin.v1 import jobs_pb2
 
 BYTES = "bytes"
 
@@ -75,9 +74,6 @@ class Bar:
 
     @staticmethod
     def progress(sink: Output) -> Progress:
-        from rich import progress as parts
-        from rich.text import Text
-
         class TimeRemaining(parts.TimeRemainingColumn):
             """Extrapolates from the bar, unless the job gives its own estimate."""
 

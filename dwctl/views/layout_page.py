@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import groupby
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import layout_pb2
 
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.units import counted, format_bytes, format_time_left
+lazy from dwd.pb.admin.v1 import layout_pb2
 
 LEVELS = ("zones", "racks", "nodes", "devices")
 _STEP = "· "

@@ -8,15 +8,14 @@ with 200 groups.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Group, RenderableType
+lazy from rich.padding import Padding
+lazy from rich.text import Text
 
 from dwctl.tables import Column, Table, table, to_rich_text
 from dwd.base.units import counted, format_bytes, natural_sort_key
-
-if TYPE_CHECKING:
-    from rich.console import Group, RenderableType
-
-    from dwd.pb.admin.v1 import consensus_pb2
+lazy from dwd.pb.admin.v1 import consensus_pb2
 
 WHOLE_GROUPS_MAX = 6
 """Up to this many groups, every group is shown in detail. With more groups, each gets one row in a table."""
@@ -132,9 +131,6 @@ def render_raft_page(
 
     Content that does not fit in `height` lines is replaced by a notice.
     """
-    from rich.console import Group
-    from rich.text import Text
-
     names = node_names_by_id(found)
     problems = list_raft_problems(found)
     parts: list[RenderableType] = [Text(title(found), style="bold red" if _has_leaderless_group(found) else "bold")]
@@ -262,9 +258,6 @@ def _sort_members(
 
 
 def _render_group(group: consensus_pb2.RaftGroup, names: Mapping[str, str], width: int) -> list[RenderableType]:
-    from rich.padding import Padding
-    from rich.text import Text
-
     head = Text("")
     head.append(f"group {group.group} {group.kind}", style="bold cyan")
     leader = names.get(group.leader, group.leader)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwctl.client import AdminClient
-    from dwd.pb.admin.v1 import heal_pb2
+lazy from dwctl.client import AdminClient
+lazy from dwd.pb.admin.v1 import heal_pb2
 
 
 def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHoldingReply:

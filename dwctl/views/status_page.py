@@ -4,18 +4,16 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Group, RenderableType
+lazy from rich.text import Text
 
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.loss_outcomes import describe_lost_domains, describe_outcome
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.store_names import format_store_name
 from dwd.base.units import counted, format_bytes, format_duration, format_period, format_time_left, natural_sort_key
-
-if TYPE_CHECKING:
-    from rich.console import Group, RenderableType
-
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 HEALTH_COLOURS = {"healthy": "bold green", "degraded": "bold yellow", "unavailable": "bold red"}
 REASONS_SHOWN_MAX = 10
@@ -263,9 +261,6 @@ def render_status_page(found: admin_pb2.ClusterStatusReply, *, width: int, heigh
     A live view cannot scroll. If the page exceeds `height`, the device table and then the group table shrink to one
     summary line each.
     """
-    from rich.console import Group
-    from rich.text import Text
-
     colour = "bold red" if found.alerts.critical else choose_health_colour(found)
     lines = [Text(title(found), style=colour), *map(Text, summary_lines(found))]
     lines += [Text(f"  - {reason}", style="yellow") for reason in list_health_problems(found)]
@@ -292,8 +287,6 @@ def _count_lines(section: Table) -> int:
 
 def _summarize_groups(status: admin_pb2.ClusterStatusReply, width: int) -> tuple[Table, list[RenderableType]]:
     """Summarizes many groups: a count for each state, and a row for each group with a problem."""
-    from rich.text import Text
-
     names = {node.id: node.name for node in status.nodes}
     troubled = [group for group in status.groups if group_state(group) not in {"working", "asleep"}]
     section = _build_group_table(troubled[:GROUPS_LISTED_MAX], names)

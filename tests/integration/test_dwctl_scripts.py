@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from dwctl.cmdline import effects
-from dwctl.main import main
+from dwctl.main import run_command_line
 from tests.support.cli.schemas import breaches
 from tests.support.cli.stage import has, verbs
 from tests.support.daemons.harness import Cluster, Ran, run, until
@@ -29,11 +29,9 @@ def dwctl(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capfd: pytest.Captu
         monkeypatch.setenv(name, value)
 
     def ran(line: str) -> Ran:
-        monkeypatch.setattr(sys, "argv", ["dwctl", *line.split()])
-        with pytest.raises(SystemExit) as ended:
-            main()
+        code = run_command_line(line.split())
         said = capfd.readouterr()
-        return Ran(code=int(ended.value.code or 0), out=said.out, err=said.err)
+        return Ran(code=int(code), out=said.out, err=said.err)
 
     return ran
 

@@ -24,6 +24,7 @@ from dwctl.commands.features.ldap import read_password
 from dwctl.output import Output
 from dwctl.tables import format_utc
 from dwd.base.errors import DeadlineExceeded, InvalidArgument, Unauthenticated, Unavailable
+lazy from dwctl import console_client
 
 EXAMPLE = "Example: dwctl login https://n1.example.com:7490"
 INTERVAL_SECONDS, WAIT_SECONDS_MAX = 5, 900
@@ -39,8 +40,6 @@ def login(
     code: Annotated[str, typer.Option(help="With --user: your one-time code, if you have enrolled.")] = "",
 ) -> None:
     """Sign in through your identity provider or directory, for 8 hours."""
-    from dwctl import console_client
-
     if (user and provider) or (code and not user):
         raise InvalidArgument("dwctl.usage", "--code needs --user, which excludes --provider", hint="see --help")
     origin = url.removesuffix("/").removesuffix("/ui")

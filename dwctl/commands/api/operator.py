@@ -6,7 +6,7 @@ import json
 import os
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,9 +20,7 @@ from dwd.base.errors import AlreadyExists, InvariantViolation, NotFound, Outcome
 from dwd.base.escaping import quote_for_shell
 from dwd.base.units import DAY_MS, format_time_left
 from dwd.base.user_files import read_keys
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import operators_pb2
+lazy from dwd.pb.admin.v1 import operators_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The operator's name.")]

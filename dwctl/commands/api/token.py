@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, add_revocation_warning, format_utc, table
 from dwd.base.units import format_time_left
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import tokens_pb2
+lazy from dwd.pb.admin.v1 import tokens_pb2
 
 app = typer.Typer(no_args_is_help=True)
 IdArgument = Annotated[str, typer.Argument(metavar="ID", help="Token ID from `dwctl token list`.")]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from rich.console import RenderableType
 
 from dwctl.commands.blocks import heal_damaged
 from dwctl.commands.cluster.settings.shortcuts import fetch_setting, set_settings
@@ -18,11 +19,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_rate
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import counted, format_bytes
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dwd.pb.admin.v1 import heal_pb2
+lazy from dwd.pb.admin.v1 import heal_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

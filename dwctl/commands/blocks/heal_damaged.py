@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,7 @@ from dwctl.session import Client
 from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.units import counted, format_bytes, join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import heal_pb2
+lazy from dwd.pb.admin.v1 import heal_pb2
 
 EXAMPLE = "Example: dwctl heal damaged > damaged.jsonl; dwctl heal damaged photos --node n2"
 PAGE_SECONDS = 180.0

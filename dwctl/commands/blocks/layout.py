@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.views import layout_page
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.numbers import parse_number
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import layout_pb2
+lazy from dwd.pb.admin.v1 import layout_pb2
 
 app = typer.Typer(no_args_is_help=True)
 PLAN_SECONDS = 300.0

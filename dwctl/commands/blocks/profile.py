@@ -6,7 +6,7 @@ It also shows or sets the cluster's customer tier, such as individual or enterpr
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,9 +16,7 @@ from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwd.base.units import counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import profiles_pb2
+lazy from dwd.pb.admin.v1 import profiles_pb2
 
 DOMAINS_MAX = 1_000_000
 

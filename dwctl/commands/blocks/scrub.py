@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_bytes, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import devices_pb2
+lazy from dwd.pb.admin.v1 import devices_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

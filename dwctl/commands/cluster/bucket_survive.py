@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -10,9 +10,7 @@ from dwctl.commands.cluster.settings.changes import change_settings
 from dwctl.jobs import DryRunFlag
 from dwctl.output import Output
 from dwctl.session import Client
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import topology_pb2
+lazy from dwd.pb.admin.v1 import topology_pb2
 
 app = typer.Typer()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -18,9 +18,7 @@ from dwd.base.escaping import escape_invisible
 from dwd.base.ids import parse_event_name
 from dwd.base.instants import parse_since
 from dwd.base.units import join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import events_pb2
+lazy from dwd.pb.admin.v1 import events_pb2
 
 SUBJECTS_NAMED_MAX = 12
 EXAMPLE = "Example: dwctl events --since 2h; dwctl events --node n3 --follow; dwctl events e142"

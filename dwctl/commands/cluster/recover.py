@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.tables import Column, Table, format_utc, table
 from dwctl.views.raft_page import format_recovery_epoch
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.units import counted, join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import consensus_pb2
+lazy from dwd.pb.admin.v1 import consensus_pb2
 
 app = typer.Typer(
     name="recover",

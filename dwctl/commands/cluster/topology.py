@@ -6,7 +6,7 @@ It also shows the state of autopilot, which automatically removes nodes that sta
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import ID_CHARS, Column, format_utc, table
 from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.units import counted, format_bytes, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import topology_pb2
+lazy from dwd.pb.admin.v1 import topology_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

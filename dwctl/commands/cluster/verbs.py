@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from rich.console import RenderableType
 
 from dwctl.commands.cluster import recover
 from dwctl.commands.cluster.settings import tier
@@ -18,11 +19,7 @@ from dwctl.session import Client, ContextOption, admin, as_document, cluster_sta
 from dwctl.views import status_page
 from dwd.base.exits import Exit
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(recover.app)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.session import STATUS_SECONDS, Client, as_document
 from dwd.base.escaping import escape_invisible
 from dwd.base.exits import Exit
 from dwd.base.loss_outcomes import describe_outcome
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 EXAMPLE = "Example: dwctl what-if --node n2; dwctl what-if --zone z1 --device 5f0c1d2e; dwctl what-if --region eu"
 WHAT_IF_SECONDS = 3 * STATUS_SECONDS

@@ -26,6 +26,7 @@ from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
 from dwd.base.units import DAY_SECONDS, format_duration
 from dwd.base.user_files import read_bytes, read_keys
+lazy from dwd.base.signatures import is_valid_signature
 
 app = typer.Typer(no_args_is_help=True)
 KIND = "drill.run"
@@ -218,8 +219,6 @@ def check(
     signer: Annotated[str, typer.Option(help="The signer key from `dwctl drill list`. Never take it from the report.")],
 ) -> None:
     """Verify the signature of a report. No cluster is needed."""
-    from dwd.base.signatures import is_valid_signature
-
     if not re.fullmatch("[0-9a-fA-F]{64}", signer):
         raise InvalidArgument("drill.signer", "--signer must be 64 hexadecimal digits", hint="see `dwctl drill list`")
     with convert_file_errors(file, code="drill.file"):

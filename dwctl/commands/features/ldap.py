@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,9 +19,7 @@ from dwd.base.exits import Exit
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
 from dwd.base.user_files import read_secret
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.ldap_pb2 import LdapStatus
+lazy from dwd.pb.admin.v1.ldap_pb2 import LdapStatus
 
 app = typer.Typer(no_args_is_help=True)
 DnArgument = Annotated[str, typer.Argument(help="The DN of a group in the directory.")]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import floor_percent, format_duration
 from dwd.base.user_files import read_text
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import slos_pb2 as pb
+lazy from dwd.pb.admin.v1 import slos_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
 REPORT_SECONDS = 60.0

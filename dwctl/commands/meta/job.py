@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.views.job_display import format_job_counts, format_job_progress, form
 from dwd.base.errors import InvalidArgument
 from dwd.base.step_titles import step_title
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import jobs_pb2
+lazy from dwd.pb.admin.v1 import jobs_pb2
 
 app = typer.Typer(no_args_is_help=True)
 JobArgument = Annotated[str, typer.Argument(help="Job ID from `dwctl job list`, such as j142.")]

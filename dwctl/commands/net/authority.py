@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.tables import Column, Table, format_utc, table
 from dwctl.trust import is_certificate_issued_by
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.units import format_time_left, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(
     name="authority", help="Manage the cluster's certificate authority (CA): show, rotate, drop.", no_args_is_help=True

@@ -6,7 +6,7 @@ import shlex
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,7 @@ from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import format_bytes, format_duration, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2, diagnosis_pb2
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(node_maintenance.app)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.tables import table
 from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.exits import Exit
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.access_pb2 import EffectiveGrant
+lazy from dwd.pb.admin.v1.access_pb2 import EffectiveGrant
 
 app = typer.Typer(no_args_is_help=True)
 UNSIGNED = "-"

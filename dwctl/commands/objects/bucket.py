@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -21,9 +21,8 @@ from dwctl.tables import Column, format_utc, table
 from dwctl.views.redundancy import fetch_redundancy, redundancy_document, redundancy_lines
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.units import counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, lifecycle_pb2
+lazy from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents, set_policy
+lazy from dwd.pb.admin.v1 import admin_pb2, lifecycle_pb2
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(bucket_rules.app)
@@ -189,8 +188,6 @@ def set_(
     if not sets_documents:
         sink.print_result(*_set_storage_settings(client, name, compression, encryption, named_key))
         return
-    from dwctl.commands.objects.bucket_documents import build_documents, check_documents, set_documents, set_policy
-
     documents = build_documents(versioning, object_lock, files)
     documents = check_documents(client, name, documents, lock=object_lock, allow_public=allow_public)
     if policy:

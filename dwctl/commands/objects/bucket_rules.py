@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import mimetypes
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -17,9 +17,7 @@ from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB, format_bytes
 from dwd.base.user_files import read_text
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import validation_pb2
+lazy from dwd.pb.admin.v1 import validation_pb2
 
 HEAD_BYTES_MAX = 1 * MIB
 """The maximum number of bytes of a file that `rules test` sends to the node.

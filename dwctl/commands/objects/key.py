@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,9 +16,7 @@ from dwctl.users import iter_users
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_time
 from dwd.base.user_files import read_secret
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2
 
 app = typer.Typer(no_args_is_help=True)
 IdArgument = Annotated[str, typer.Argument(help="The access key ID.")]

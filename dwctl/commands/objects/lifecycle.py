@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.output import Output
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import lifecycle_pb2
+lazy from dwd.pb.admin.v1 import lifecycle_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

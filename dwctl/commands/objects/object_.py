@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -21,9 +21,7 @@ from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.escaping import escape_invisible
 from dwd.base.limits import CHUNK_BYTES
 from dwd.base.units import counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import admin_pb2, placement_pb2
+lazy from dwd.pb.admin.v1 import admin_pb2, placement_pb2
 
 TERMINAL_ENTRIES = 1_000
 app = typer.Typer(no_args_is_help=True)

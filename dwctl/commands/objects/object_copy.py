@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,11 +15,13 @@ from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.units import counted, format_bytes, format_duration
-
-if TYPE_CHECKING:
-    from dwctl.copying.nodes import Nodes
-    from dwctl.copying.progress import CopyProgress
-    from dwctl.copying.run import Direction
+lazy from dwctl.copying.bucket import Bucket
+lazy from dwctl.copying.download import Download
+lazy from dwctl.copying.nodes import Nodes
+lazy from dwctl.copying.progress import CopyProgress
+lazy from dwctl.copying.run import Direction, Item, run
+lazy from dwctl.copying.tree import Entry, Tree
+lazy from dwctl.copying.upload import Upload
 
 SCHEME = "dwd://"
 EXAMPLE = (
@@ -125,10 +127,6 @@ def _parse_location(text: str, *, recursive: bool) -> tuple[str, str] | None:
 
 
 def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
-    from dwctl.copying.nodes import Nodes
-    from dwctl.copying.progress import CopyProgress
-    from dwctl.copying.run import run
-
     began = time.monotonic()
     client.ask(client.stub.ListObjects, client.pb.ListObjectsRequest(bucket=spec.bucket, limit=1))
     try:
@@ -151,10 +149,6 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
 
 
 def _prepare_upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
-    from dwctl.copying.bucket import Bucket
-    from dwctl.copying.tree import Entry, Tree
-    from dwctl.copying.upload import Upload
-
     if not (spec.local.is_dir() if spec.recursive else spec.local.is_file()):
         kind = "directory" if spec.recursive else "file"
         text = f"{spec.local} is not a {kind}" if spec.local.exists() else f"{kind} {spec.local} not found"
@@ -168,11 +162,6 @@ def _prepare_upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direct
 
 
 def _prepare_download(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:
-    from dwctl.copying.bucket import Bucket
-    from dwctl.copying.download import Download
-    from dwctl.copying.run import Item
-    from dwctl.copying.tree import Tree
-
     bucket, root, only = Bucket(nodes, spec.bucket, spec.key), spec.local, None
     if not spec.recursive:
         listed = bucket.find(spec.key)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -14,9 +14,7 @@ from dwd.base.escaping import escape_invisible
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import browsing_pb2 as pb
+lazy from dwd.pb.admin.v1 import browsing_pb2 as pb
 
 app = typer.Typer()
 BucketArgument = Annotated[str, typer.Argument(help="The bucket.")]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -14,9 +14,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.seen import ANYTHING
 from dwd.base.user_files import read_keys, read_secret
 from dwd.base.validation.second_factors import list_factor_warnings
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import iam_pb2
+lazy from dwd.pb.admin.v1 import iam_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="Your name for the provider.")]

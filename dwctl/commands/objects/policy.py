@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,7 @@ from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.formats.minio_policies import describe_differences
 from dwd.base.seen import require_seen
 from dwd.base.user_files import read_text
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import iam_pb2
+lazy from dwd.pb.admin.v1 import iam_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The policy's name.")]

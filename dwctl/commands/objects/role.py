@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import iam_pb2
+lazy from dwd.pb.admin.v1 import iam_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The role's name.")]

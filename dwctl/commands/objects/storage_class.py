@@ -5,16 +5,14 @@ A class uses either a redundancy profile (a replication or erasure-coding settin
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import lifecycle_pb2
+lazy from dwd.pb.admin.v1 import lifecycle_pb2
 
 DEFAULT = "default"
 REMOTE = "remote"

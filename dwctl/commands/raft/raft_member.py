@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.tables import table
 from dwctl.views import raft_page
 from dwd.base.errors import Conflict, DeadlineExceeded, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import consensus_pb2
+lazy from dwd.pb.admin.v1 import consensus_pb2
 
 app = typer.Typer(
     name="member",

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+lazy from rich.console import RenderableType
 
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
 from dwctl.session import STATUS_SECONDS, Client, admin, as_document
 from dwctl.views import raft_page
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dwd.pb.admin.v1 import consensus_pb2
+lazy from dwd.pb.admin.v1 import consensus_pb2
 
 
 def show_status(sink: Output, context: str | None, wanted: list[int], *, watch: bool) -> None:

@@ -6,7 +6,7 @@ The module also registers the related commands `dwctl region health`, `drain`, `
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,9 +20,7 @@ from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.exits import Exit
 from dwd.base.units import counted, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import failover_pb2
+lazy from dwd.pb.admin.v1 import failover_pb2
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(failover_local.app)

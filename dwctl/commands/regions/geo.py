@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,9 +22,7 @@ from dwctl.views import geo_page
 from dwd.base.errors import DeadlineExceeded, InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import geo_pb2
+lazy from dwd.pb.admin.v1 import geo_pb2
 
 app = typer.Typer(no_args_is_help=True)
 dead_letters = typer.Typer(

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwd.base.replication import Consistency, RpoGuard, parse_consistency
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import bucket_regions_pb2
+lazy from dwd.pb.admin.v1 import bucket_regions_pb2
 
 EXAMPLE = "Example: dwctl geo bucket photos --regions eu,us --rpo 60 --rpo-guard refuse"
 RPO_SECONDS_MAX = 365 * 24 * 3600

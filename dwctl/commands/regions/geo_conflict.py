@@ -6,7 +6,7 @@ import difflib
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,9 +20,7 @@ from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.escaping import escape_invisible, quote_for_shell
 from dwd.base.replication import Strategy
 from dwd.base.units import format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import conflicts_pb2 as pb
+lazy from dwd.pb.admin.v1 import conflicts_pb2 as pb
 
 app = typer.Typer(name="conflict", help="Inspect and resolve write conflicts between regions.", no_args_is_help=True)
 IdOption = Annotated[str, typer.Option("--id", help="Conflict ID, if the key has several conflicts.")]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,7 @@ from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import regions_pb2
+lazy from dwd.pb.admin.v1 import regions_pb2
 
 app = typer.Typer(no_args_is_help=True)
 PRIORITY_MAX = 1_000_000

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
+lazy from rich.console import Group, RenderableType
+lazy from rich.text import Text
 
 from dwctl.live_view import poll_cluster, print_and_skip_errors, show
 from dwctl.output import Output
@@ -12,11 +14,7 @@ from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, table, to_rich_text
 from dwd.base.failovers import describe_partition
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from rich.console import RenderableType
-
-    from dwd.pb.admin.v1.failover_pb2 import RegionHealth, ShowRegionHealthReply
+lazy from dwd.pb.admin.v1.failover_pb2 import RegionHealth, ShowRegionHealthReply
 
 
 def health(
@@ -50,9 +48,6 @@ def _print_health(sink: Output, reply: ShowRegionHealthReply) -> None:
 
 
 def _render_page(reply: ShowRegionHealthReply, width: int) -> RenderableType:
-    from rich.console import Group
-    from rich.text import Text
-
     return Group(to_rich_text(_build_table(reply), width), *map(Text, _list_findings(reply)))
 
 

@@ -8,12 +8,11 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from dwctl import session
-from dwctl.main import main
+from dwctl.main import run_command_line
 from tests.support.cli.scripted_node import Node, Ran
 
 
@@ -28,14 +27,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def dwctl(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
+def dwctl(capfd: pytest.CaptureFixture[str]) -> Callable[..., Ran]:
     def run(*arguments: str) -> Ran:
-        monkeypatch.setattr(sys, "argv", ["dwctl", *arguments])
-        try:
-            main()
-            code: Any = 0
-        except SystemExit as ended:
-            code = ended.code or 0
+        code = run_command_line(list(arguments))
         said = capfd.readouterr()
         return Ran(int(code), said.out, said.err)
 

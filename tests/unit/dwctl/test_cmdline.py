@@ -88,8 +88,21 @@ def test_a_number_is_refused_when_it_is_out_of_its_range(dwctl: Dwctl, node: Nod
     assert (dwctl("job", "list", "--limit", limit).code, node.asked) == (2, [])
 
 
+def test_features_register_their_declarations_although_imports_are_lazy() -> None:
+    code = (
+        "import contextlib, sys, dwctl.main\n"
+        "if sys.argv[1:]:\n"
+        "    with contextlib.suppress(SystemExit): dwctl.main.main()\n"
+        "import dwd.node.features\n"
+        "print(*sorted(name for name in sys.modules if name.startswith('dwd.') and not name.startswith('dwd.base')))"
+    )
+    eager, lazy = (subprocess.check_output([sys.executable, "-c", code, *words]) for words in ([], ["--version"]))
+    assert lazy.splitlines()[-1] == eager.strip()
+
+
 def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
     needless = ("pydantic", "rich", "yaml", "dwd.pb.admin.v1.drills_pb2", "dwctl.commands.node.verbs")
+    needless += ("dwctl.cmdline.suggestions", "dwd.base.help_text", "typer.completion")
     code = (
         "import contextlib, sys, dwctl.client as c, dwctl.main, grpc\n"
         "c.connect = lambda _: contextlib.nullcontext(c.AdminClient(grpc.insecure_channel('127.0.0.1:1'), ''))\n"

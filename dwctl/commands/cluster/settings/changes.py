@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
 from dwctl.output import Output, can_ask, confirm, print_stderr
 from dwctl.session import Client, as_document
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import settings_pb2
+lazy from dwd.pb.admin.v1 import settings_pb2
 
 TIER_SETTING = "blocks.tier"
 NODES_NAMED = 10

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import asdict
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -24,9 +24,7 @@ from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import settings_pb2
+lazy from dwd.pb.admin.v1 import settings_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Table, table
 from dwd.base.units import counted, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import shards_pb2
+lazy from dwd.pb.admin.v1 import shards_pb2
 
 app = typer.Typer(no_args_is_help=True)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.output import Output
 from dwctl.session import GROUP_MAX, Client, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.units import counted, format_bytes, format_duration, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import shards_pb2
+lazy from dwd.pb.admin.v1 import shards_pb2
 
 app = typer.Typer()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -18,9 +18,7 @@ from dwd.base.escaping import escape_invisible
 from dwd.base.instants import parse_since
 from dwd.base.manual import help_command
 from dwd.base.units import counted, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import alerts_pb2
+lazy from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer()
 LIMIT_MAX = 1_000

@@ -5,7 +5,7 @@ Secrets are read from files or standard input, never from command-line arguments
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -18,9 +18,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.units import format_duration
 from dwd.base.user_files import STANDARD_INPUT
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import alert_channels_pb2
+lazy from dwd.pb.admin.v1 import alert_channels_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NOBODY_IS_TOLD = "no notification channels are configured; see `dwctl alert channels add --help`"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, table
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import alerts_pb2
+lazy from dwd.pb.admin.v1 import alerts_pb2
 
 REMIND_DEFAULT = "4h"
 app = typer.Typer(no_args_is_help=True)

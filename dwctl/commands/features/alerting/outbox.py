@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.units import counted, join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import alerts_pb2
+lazy from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer(no_args_is_help=True)
 STALE = "the control group has no reachable leader: this is one node's copy, and no rules are being evaluated"

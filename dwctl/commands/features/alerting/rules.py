@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -13,9 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.manual import help_command
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import alerts_pb2
+lazy from dwd.pb.admin.v1 import alerts_pb2
 
 app = typer.Typer(no_args_is_help=True)
 RuleArgument = Annotated[str, typer.Argument(help="Rule name from `dwctl alert rules list`.")]

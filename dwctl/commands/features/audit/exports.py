@@ -7,7 +7,7 @@ from contextlib import closing
 from enum import StrEnum
 from importlib.resources import files
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -19,9 +19,7 @@ from dwctl.output import Output, print_bytes
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import audit_pb2
+lazy from dwd.pb.admin.v1 import audit_pb2
 
 VERIFIER = "verify-audit.py"
 EXPORT_SECONDS = float(DAY_SECONDS)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -18,9 +18,7 @@ from dwd.base.errors import DwError, NotFound, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import format_instant
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import audit_pb2
+lazy from dwd.pb.admin.v1 import audit_pb2
 
 LIMIT_MAX = 100_000
 """The most records that one query may show. For more, use `dwctl audit export`, which streams them."""

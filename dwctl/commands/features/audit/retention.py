@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,7 @@ from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.user_files import read_keys
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import audit_pb2
+lazy from dwd.pb.admin.v1 import audit_pb2
 
 ANCHOR_SECONDS = 60.0
 RESTART_SECONDS = 60.0

@@ -5,7 +5,7 @@ Secrets are read from files or standard input, never from command-line arguments
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -16,9 +16,7 @@ from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import siem_pb2
+lazy from dwd.pb.admin.v1 import siem_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The sink's name.")]

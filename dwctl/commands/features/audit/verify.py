@@ -9,7 +9,7 @@ from collections.abc import Generator, Iterable
 from contextlib import closing
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -21,9 +21,7 @@ from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, Unavailable
 from dwd.base.escaping import escape_invisible
 from dwd.base.user_files import read_text
-
-if TYPE_CHECKING:
-    from dwd.base.formats.audit.verifier import Summary
+lazy from dwd.base.formats.audit.verifier import KEY, Broken, Summary, Verifier, parse_key, read_anchor, read_chunks
 
 Anchored = list[tuple[int, bytes]]
 _KEY_HINT = "pass --key with the output of `dwctl audit key`, or a file that contains it"
@@ -70,8 +68,6 @@ def verify(
 
 def read_pinned_key(text: str) -> bytes:
     """Returns the public key given with --key, either directly or as a file name. Raises InvalidArgument."""
-    from dwd.base.formats.audit.verifier import KEY, parse_key
-
     if not text:
         raise InvalidArgument("audit.key", "a public key is required to verify a file", hint=_KEY_HINT)
     try:
@@ -120,8 +116,6 @@ def _verify_cluster(
 
 
 def _verify_chunks(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, partial: bool) -> Summary:
-    from dwd.base.formats.audit.verifier import Broken, Verifier
-
     verifier = Verifier(key, anchors, partial=partial)
     try:
         for chunk in chunks:
@@ -133,8 +127,6 @@ def _verify_chunks(chunks: Iterable[bytes], key: bytes, anchors: Anchored, *, pa
 
 
 def _parse_anchors(names: Iterable[str]) -> Anchored:
-    from dwd.base.formats.audit.verifier import read_anchor
-
     try:
         return [read_anchor(name) for name in names]
     except ValueError as error:
@@ -142,8 +134,6 @@ def _parse_anchors(names: Iterable[str]) -> Anchored:
 
 
 def _read(file: Path, sink: Output) -> Generator[bytes]:
-    from dwd.base.formats.audit.verifier import read_chunks
-
     with convert_file_errors(file), sink.progress() as progress:
         task = progress.add_task("verifying", total=file.stat().st_size or None)
         for chunk in read_chunks(file):

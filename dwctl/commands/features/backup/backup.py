@@ -16,6 +16,7 @@ from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
+lazy from dwctl.commands.features.backup.offline import write_identity
 
 app = typer.Typer(no_args_is_help=True)
 app.add_typer(repo.app)
@@ -39,8 +40,6 @@ class Depth(StrEnum):
 @app.command(epilog="Example: dwctl backup keygen vault.key")
 def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file for the identity.")]) -> None:
     """Generate an identity (private key) for backups, and print its recipient. No cluster is needed."""
-    from dwctl.commands.features.backup.offline import write_identity
-
     recipient = write_identity(file)
     sink.note(f"store {file} outside the cluster: if the cluster is lost, only an identity can decrypt its backups")
     sink.print_result({"identity": str(file), "recipient": recipient}, recipient)

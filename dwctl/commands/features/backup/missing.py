@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.output import DOCUMENTS, Output, print_stderr
 from dwctl.session import Client
 from dwd.base.exits import Exit
 from dwd.base.units import counted
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import restores_pb2
+lazy from dwd.pb.admin.v1 import restores_pb2
 
 EXAMPLE = "Example: dwctl backup missing j142 > missing.jsonl"
 PAGE_SECONDS = 600.0

@@ -1,7 +1,7 @@
 """Implements the backup commands that need no cluster.
 
-This is the only module of dwctl that imports `dwd.features.backup`, which is slow to load. So import this module only
-inside a command's function.
+This is the only module of dwctl that imports `dwd.features.backup`, which is slow to load. So import this module with
+`lazy`.
 """
 
 from __future__ import annotations

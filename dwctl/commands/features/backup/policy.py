@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_duration, format_instant
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.backups_pb2 import BackupPolicyInfo, BackupSettings, ListBackupPoliciesReply
+lazy from dwd.pb.admin.v1.backups_pb2 import BackupPolicyInfo, BackupSettings, ListBackupPoliciesReply
 
 ASK_SECONDS = 60.0
 HOLD_BYTES_AUTO = 8 << 30

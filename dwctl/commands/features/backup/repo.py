@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.tables import Column, format_utc, table
 from dwd.base.exits import Exit
 from dwd.base.units import counted
 from dwd.base.user_files import read_keys
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1.repositories_pb2 import RepositoryInfo
+lazy from dwd.pb.admin.v1.repositories_pb2 import RepositoryInfo
 
 TARGET_SECONDS = 120.0
 

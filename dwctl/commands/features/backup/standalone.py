@@ -11,6 +11,7 @@ from dwctl.commands.features.backup.repo import IdentityOption, exit_on_alarms
 from dwctl.output import Output
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_bytes
+lazy from dwctl.commands.features.backup import offline
 
 PlaceArgument = Annotated[str, typer.Argument(help="A directory, or s3://bucket/prefix with the AWS_* variables set.")]
 
@@ -33,8 +34,6 @@ def open_(
     ] = False,
 ) -> None:
     """Read a repository without a cluster. Lists its backups by default."""
-    from dwctl.commands.features.backup import offline
-
     if objects + bool(extract) + verify > 1 or (backup and at) or (prefix and not bucket):
         hint = (
             "pass only one of --objects, --extract and --verify, and only one of --backup and --at; --prefix "
@@ -63,8 +62,6 @@ def export(
     volume_size: Annotated[str, typer.Option(help="Maximum size of each volume.")] = "1TB",
 ) -> None:
     """Export a repository to encrypted volumes with inventories and labels. No cluster is needed."""
-    from dwctl.commands.features.backup import offline
-
     offline.run(offline.Opened(location, identity, sink).export(to, parse_bytes(volume_size)))
 
 
@@ -77,6 +74,4 @@ def import_(
     ] = "",
 ) -> None:
     """Verify volumes and rebuild a repository from them. No cluster is needed. Exits 1 while volumes are missing."""
-    from dwctl.commands.features.backup import offline
-
     offline.run(offline.import_volumes(volumes, identity, to, sink))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
@@ -16,9 +16,7 @@ from dwd.base.errors import NotFound
 from dwd.base.formats.compliance import Framework
 from dwd.base.quantities import parse_duration
 from dwd.base.units import format_period, format_time, join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import classes_pb2
+lazy from dwd.pb.admin.v1 import classes_pb2
 
 app = typer.Typer()
 hold_app = typer.Typer(no_args_is_help=True, help="Manage legal holds on a data class: place, release.")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -22,9 +22,7 @@ from dwd.base.formats.compliance import Framework, State, format_check_state
 from dwd.base.formats.signed_reports import FORMS
 from dwd.base.instants import parse_span
 from dwd.base.units import counted, floor_percent, format_time_left
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import attestation_pb2 as pb
+lazy from dwd.pb.admin.v1 import attestation_pb2 as pb
 
 app = typer.Typer()
 REPORT_SECONDS = 180.0

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import typer
 
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import classes_pb2
+lazy from dwd.pb.admin.v1 import classes_pb2
 
 app = typer.Typer()
 

@@ -20,6 +20,9 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.compliance import Framework
 from dwd.base.formats.signed_reports import extract_signature
 from dwd.base.units import DAY_SECONDS, MIB, counted, format_bytes
+lazy from dwd.base.formats import evidence_packages
+lazy from dwd.base.formats.audit import verifier
+lazy from dwd.base.signatures import is_valid_signature
 
 app = typer.Typer()
 REPORT_BYTES_MAX = 32 * MIB
@@ -77,10 +80,6 @@ def verify(
 
 
 def _verify_package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
-    from dwd.base.formats import evidence_packages
-    from dwd.base.formats.audit import verifier
-    from dwd.base.signatures import is_valid_signature
-
     details: list[str] = []
 
     def verify_audit_log(chunks: Iterator[bytes]) -> None:
@@ -102,8 +101,6 @@ def _verify_package(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list
 
 
 def _verify_report(stream: IO[bytes], key: bytes) -> tuple[dict[str, Any], list[str]]:
-    from dwd.base.signatures import is_valid_signature
-
     content = stream.read(REPORT_BYTES_MAX)
     if stream.read(1) or not is_valid_signature(key, *extract_signature(content)):
         hint = "do not rely on this report; check the key, and request the report again"

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -18,9 +18,7 @@ from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError
 from dwd.base.formats.compliance import Framework, State
 from dwd.base.units import counted, format_period
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import compliance_pb2 as pb
+lazy from dwd.pb.admin.v1 import compliance_pb2 as pb
 
 app = typer.Typer()
 TEST_SECONDS = 900.0

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.instants import parse_time
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import incidents_pb2 as pb
+lazy from dwd.pb.admin.v1 import incidents_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
 IncidentArgument = Annotated[str, typer.Argument(help="Incident ID, such as i7.")]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import compliance_pb2 as pb
+lazy from dwd.pb.admin.v1 import compliance_pb2 as pb
 
 keys = typer.Typer(no_args_is_help=True, help="Assign access keys and tokens to people: assign, list.")
 grants = typer.Typer(no_args_is_help=True, help="Manage HIPAA access grants by role and purpose: add, list, revoke.")

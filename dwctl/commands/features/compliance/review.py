@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.units import counted, join_first_few
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import reviews_pb2 as pb
+lazy from dwd.pb.admin.v1 import reviews_pb2 as pb
 
 app = typer.Typer(no_args_is_help=True)
 REVIEW_SECONDS = 300.0

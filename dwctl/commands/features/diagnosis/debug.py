@@ -6,7 +6,7 @@ import time
 from collections.abc import Sequence
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -20,9 +20,8 @@ from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes
 from dwd.base.short_ids import resolve_id_prefix
 from dwd.base.units import KIB, counted, format_bytes, natural_sort_key
-
-if TYPE_CHECKING:
-    from dwctl.diagnosis.archive import Archive
+lazy from dwctl.diagnosis.archive import Archive, new_archive
+lazy from dwctl.diagnosis.collector import Collector
 
 app = typer.Typer(no_args_is_help=True)
 
@@ -53,9 +52,6 @@ def bundle(
     It contains the status, logs, metrics and stack traces of all nodes, and lists anything that could not be collected.
     The exit code is then 5.
     """
-    from dwctl.diagnosis.archive import new_archive
-    from dwctl.diagnosis.collector import Collector
-
     bytes_max = parse_bytes(max_size)
     if bytes_max < BUNDLE_BYTES_MIN:
         raise InvalidArgument("bundle.too_small", f"--max-size {max_size} is too small", hint="specify at least 64KiB")

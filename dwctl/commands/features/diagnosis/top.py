@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,10 +13,16 @@ from dwctl.gaps import require_responses
 from dwctl.live_view import poll_cluster
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
-
-if TYPE_CHECKING:
-    from dwctl.top.view import View
-    from dwd.pb.admin.v1 import diagnosis_pb2
+lazy from dwctl.commands.features.metrics.verbs import seconds_since
+lazy from dwctl.top import live, past
+lazy from dwctl.top.head import format_plain_header
+lazy from dwctl.top.live import update_rates_and_panels
+lazy from dwctl.top.page import append_panels, render_snapshot
+lazy from dwctl.top.panels import as_table
+lazy from dwctl.top.rates import Rates
+lazy from dwctl.top.view import View
+lazy from dwd.base.terminal import terminal_width
+lazy from dwd.pb.admin.v1 import diagnosis_pb2
 
 EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --since 3h; dwctl top --once --interval 10 --json"
 INTERVAL_SECONDS = 2.0
@@ -35,9 +41,6 @@ def top(
     context: ContextOption = None,
 ) -> None:
     """Watch nodes, shards, traffic, repairs, jobs, alerts and events. Press ? for keyboard shortcuts."""
-    from dwctl.top import live
-    from dwctl.top.view import View
-
     view = View(wanted=wanted)
     if since:
         _print_history(sink, context, view, since)
@@ -52,12 +55,6 @@ def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
 
 
 def _print_history(sink: Output, context: str | None, view: View, since: str) -> None:
-    from dwctl.commands.features.metrics.verbs import seconds_since
-    from dwctl.top import past
-    from dwctl.top.page import append_panels
-    from dwctl.top.panels import as_table
-    from dwd.base.terminal import terminal_width
-
     seconds, width = max(past.SECONDS_MIN, seconds_since(since)), terminal_width(sys.stdout)
     with admin(context) as client:
         history = past.fetch_history(client, seconds, width)
@@ -70,13 +67,6 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
 
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
-    from dwctl.top.head import format_plain_header
-    from dwctl.top.live import update_rates_and_panels
-    from dwctl.top.page import render_snapshot
-    from dwctl.top.panels import as_table
-    from dwctl.top.rates import Rates
-    from dwd.base.terminal import terminal_width
-
     rates = Rates()
     with admin(context) as client:
         rates.update(_fetch_overview(client))

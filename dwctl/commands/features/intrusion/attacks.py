@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -13,9 +13,7 @@ from dwctl.session import Client, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.instants import parse_since
 from dwd.base.units import counted, format_duration, format_time_left
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import monitor_pb2
+lazy from dwd.pb.admin.v1 import monitor_pb2
 
 SECONDS_MAX = 1 << 31
 Target = Annotated[

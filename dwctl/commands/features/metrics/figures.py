@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from dwd.base.escaping import escape_invisible
 from dwd.base.units import format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import metrics_pb2
+lazy from dwd.pb.admin.v1 import metrics_pb2
 
 _BYTES = tuple((1024**power, f" {name}") for power, name in enumerate(("B", "KiB", "MiB", "GiB", "TiB", "PiB")))
 _SECONDS = ((1e-6, " µs"), (1e-3, " ms"), (1, " s"), (60, " min"), (3_600, " h"), (86_400, " d"))

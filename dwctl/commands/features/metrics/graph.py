@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from statistics import fmean
-from typing import TYPE_CHECKING
 
 from dwctl.commands.features.metrics.figures import (
     describe_aggregation,
@@ -15,9 +14,7 @@ from dwctl.commands.features.metrics.plot import Curve, plot
 from dwctl.tables import Line
 from dwctl.top.lines import justify_line, truncate_line, width_of_text
 from dwd.base.units import natural_sort_key
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import metrics_pb2
+lazy from dwd.pb.admin.v1 import metrics_pb2
 
 STYLES = ("cyan", "yellow", "magenta", "green", "red", "bold")
 FIGURE_CHARS = 12

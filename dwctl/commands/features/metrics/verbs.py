@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -19,9 +19,8 @@ from dwd.base.frozen import frozen
 from dwd.base.instants import parse_since
 from dwd.base.quantities import parse_duration
 from dwd.base.terminal import has_colours, terminal_width
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import metrics_pb2
+lazy from dwctl.commands.features.metrics.graph import render_graph as drawn
+lazy from dwd.pb.admin.v1 import metrics_pb2
 
 app = typer.Typer()
 
@@ -106,8 +105,6 @@ def graph(
     context: ContextOption = None,
 ) -> None:
     """Plot a metric over time. Gaps in the line mean that no data was recorded."""
-    from dwctl.commands.features.metrics.graph import render_graph as drawn
-
     width = terminal_width(sys.stdout)
     span = _parse_time_range(since or "1h", until, step, 2 * (width - AXIS_CHARS))
     with admin(context) as client:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.units import format_bytes, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import sql_pb2
+lazy from dwd.pb.admin.v1 import sql_pb2
 
 app = typer.Typer()
 

@@ -17,6 +17,7 @@ from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.quantities import parse_duration
 from dwd.base.user_files import STANDARD_INPUT, decode, read_bytes
+lazy from dwctl.commands.features.sql.prompt import run_sql_prompt
 
 app = typer.Typer()
 
@@ -81,8 +82,6 @@ def query(
     with admin(context) as client:
         run = partial(run_query, client, sink, options)
         if interactive:
-            from dwctl.commands.features.sql.prompt import run_sql_prompt
-
             run_sql_prompt(run, sink)
         else:
             run(text)

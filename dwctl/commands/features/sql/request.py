@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, closing
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.commands.features.sql.results import Printer, create_printer
 from dwctl.invocation import Form
@@ -17,9 +17,7 @@ from dwd.base.formats.compliance import PURPOSE_HEADER
 from dwd.base.frozen import frozen
 from dwd.base.terminal import display_width, terminal_width
 from dwd.base.units import counted, format_bytes, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import sql_pb2
+lazy from dwd.pb.admin.v1 import sql_pb2
 
 CALL_SECONDS = 2 * 3_600.0
 """The client's timeout for a query. It is much longer than the node's timeout, which expires first."""

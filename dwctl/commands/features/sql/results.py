@@ -11,7 +11,7 @@ import re
 import sys
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl import forms
 from dwctl.invocation import Form
@@ -20,9 +20,7 @@ from dwctl.session import as_document
 from dwctl.tables import Column, table
 from dwd.base.escaping import escape_invisible, escape_json_text
 from dwd.base.formats.arrow_streams import BROKEN_END
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import sql_pb2
+lazy from dwd.pb.admin.v1 import sql_pb2
 
 NULL = "NULL"
 INCOMPLETE = "error: the result is not complete\n"

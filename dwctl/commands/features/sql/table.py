@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -11,9 +11,7 @@ from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
 from dwd.base.errors import InvalidArgument
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import sql_views_pb2
+lazy from dwd.pb.admin.v1 import sql_views_pb2
 
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="The view's name.")]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -17,9 +17,7 @@ from dwctl.upgrades import page
 from dwctl.upgrades.jobs import ROLL, ROLLBACK, hint_at_next_step
 from dwctl.upgrades.status import fetch_upgrade_status
 from dwd.base.errors import DwError
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import upgrades_pb2
+lazy from dwd.pb.admin.v1 import upgrades_pb2
 
 app = typer.Typer()
 NUMBER_MAX = 2**32 - 1

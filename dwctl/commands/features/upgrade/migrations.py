@@ -6,7 +6,7 @@ With --dry-run, it also tests the pending migrations on copies of the data.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -15,9 +15,7 @@ from dwctl.session import ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError
 from dwd.base.units import counted, format_duration
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import upgrades_pb2
+lazy from dwd.pb.admin.v1 import upgrades_pb2
 
 app = typer.Typer()
 LIST_SECONDS = 300.0

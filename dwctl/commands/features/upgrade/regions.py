@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 import typer
 
@@ -12,9 +12,7 @@ from dwctl.jobs import JobFlags, run_job
 from dwctl.output import Output
 from dwctl.session import ContextOption, RegionArgument, admin, as_document
 from dwctl.tables import Column, table
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import region_upgrades_pb2
+lazy from dwd.pb.admin.v1 import region_upgrades_pb2
 
 app = typer.Typer(no_args_is_help=True, help="Upgrade a federation region by region, shifting client traffic.")
 KIND = "upgrade.regions"

@@ -6,6 +6,7 @@ from collections import defaultdict
 from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated
+lazy import asyncio
 
 import typer
 
@@ -17,6 +18,11 @@ from dwctl.tables import Column, format_utc, table
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.advisories import NVD_URL, OSV_DUMP_URL
 from dwd.base.units import counted, join_first_few
+lazy from dwctl.credentials import now_unix_ms
+lazy from dwd.features.vulnerabilities import database_builder
+lazy from dwd.features.vulnerabilities.database_builder import write_key
+lazy from dwd.features.vulnerabilities.online.nvd import Nvd
+lazy from dwd.features.vulnerabilities.online.web import RetryPolicy
 
 app = typer.Typer(no_args_is_help=True, help="View node vulnerability scans, and build the offline advisory database.")
 
@@ -66,8 +72,6 @@ def status(sink: Output, context: ContextOption = None) -> None:
 @app.command(epilog="Example: dwctl security advisories keygen advisories.key")
 def keygen(sink: Output, file: Annotated[Path, typer.Argument(help="Output file for the key.")]) -> None:
     """Generate a database signing key, and print its public key. No cluster is needed."""
-    from dwd.features.vulnerabilities.database_builder import write_key
-
     public = write_key(file)
     sink.note(f"keep {file} on the machine that builds databases; scans need only the public key")
     sink.print_result({"key": str(file), "public_key": public}, public)
@@ -85,13 +89,6 @@ def build(
     nvd_url: NvdOption = NVD_URL,
 ) -> None:
     """Build and sign an advisory database for offline scans. No cluster is needed."""
-    import asyncio
-
-    from dwctl.credentials import now_unix_ms
-    from dwd.features.vulnerabilities import database_builder
-    from dwd.features.vulnerabilities.online.nvd import Nvd
-    from dwd.features.vulnerabilities.online.web import RetryPolicy
-
     source = Nvd(nvd_url, RetryPolicy()) if nvd else None
     with sink.report_steps() as step:
         step("reading the dump" + ", then querying NVD, which may take minutes" * nvd)

@@ -12,6 +12,9 @@ from dwctl.output import Output
 from dwctl.session import ContextOption, admin
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.advisories import DATABASE_DAYS_MAX, NVD_URL, OSV_URL, Severity
+lazy from dwctl.commands.features.vulnerabilities import scanner
+lazy from dwd.features.vulnerabilities.inputs import Offline
+lazy from dwd.features.vulnerabilities.online.lookup import Online
 
 app = typer.Typer()
 NvdOption = Annotated[str, typer.Option("--nvd-url", metavar="URL", help="URL of an NVD API mirror.")]
@@ -58,10 +61,6 @@ def scan(
     context: ContextOption = None,
 ) -> None:
     """Scan dependencies for known vulnerabilities. Exits 1 on a failing finding, or 5 if the result is unknown."""
-    from dwctl.commands.features.vulnerabilities import scanner
-    from dwd.features.vulnerabilities.inputs import Offline
-    from dwd.features.vulnerabilities.online.lookup import Online
-
     locks = lock or []
     if not (nodes or installed or locks):
         raise InvalidArgument("advisories.nothing", "nothing to scan", hint="pass --lock FILE or --nodes")

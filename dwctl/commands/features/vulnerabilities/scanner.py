@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from dwctl.commands.features.vulnerabilities.findings import Row, findings_table
 from dwctl.context import ClusterContext, state_home
@@ -34,9 +34,8 @@ from dwd.features.vulnerabilities.core.matcher import evaluate_components
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, merge_components
 from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file, read_input_file
 from dwd.features.vulnerabilities.online.lookup import Online
-
-if TYPE_CHECKING:
-    from dwd.pb.admin.v1 import advisories_pb2 as pb
+lazy from dwd.features.vulnerabilities.core.sbom import sbom
+lazy from dwd.pb.admin.v1 import advisories_pb2 as pb
 
 
 @frozen
@@ -172,8 +171,6 @@ def _choose_renderer(path: Path) -> Callable[[Scan, Target], bytes]:
 
 
 def _render_sbom(result: Scan, target: Target) -> bytes:
-    from dwd.features.vulnerabilities.core.sbom import sbom
-
     return sbom(result.components, now_unix_ms=result.scanned_unix_ms, gaps=target.gaps)
 
 
