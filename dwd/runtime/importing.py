@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
@@ -24,4 +25,7 @@ def speed_up_imports() -> Iterator[None]:
         afterwards.callback(gc.set_threshold, *gc.get_threshold())
         gc.set_threshold(*YOUNG_ONLY)
         afterwards.callback(gc.freeze)
+        if "rich" not in sys.modules:  # structlog would import its 70 modules, for tracebacks that dwd does not use
+            sys.modules["rich"] = None  # type: ignore[assignment]
+            afterwards.callback(sys.modules.pop, "rich")
         yield

@@ -64,3 +64,13 @@ def test_listener_and_status_import_no_other_endpoints() -> None:
     modules = subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120)
     late = r"rest\.(?:blobs|rpc|core\.models|core\.openapi)|pb\.comments|console\.(?:site|rpc)|admin\.rpc\.servicer"
     assert re.findall(late, modules) == []
+
+
+def test_daemon_starts_without_rich_and_can_import_it_later() -> None:
+    code = (
+        "import sys, dwd.runtime.importing as importing\n"
+        "with importing.speed_up_imports(): import structlog\n"
+        "print('rich' in sys.modules)\n"
+        "import rich.cells"
+    )
+    assert subprocess.check_output([sys.executable, "-c", code], text=True, timeout=120) == "False\n"
