@@ -13,7 +13,6 @@ from dwd.base.frozen import frozen
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
-SERVICES = "/dwd.admin."
 PREFIX = "/dwd.admin.v1."
 NODE_SERVICES = (
     *(f"/dwd.{package}." for package in ("raft", "meta", "blocks", "addresses", "rpc", "slots")),

@@ -15,8 +15,6 @@ from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
 from dwd.node.blocks.devices import DeviceSet
 
-PAGE_SECONDS = 60.0
-
 
 class NodeBlockReports:
     """Gives the admin API this node's device usage and block health (`dwd.api.admin.context.BlockReports`)."""

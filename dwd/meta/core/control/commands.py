@@ -434,8 +434,6 @@ class SetBucketDocument:
 
 # Commands about how much buckets and users may store.
 
-REPLACES_VERSION = gates.CONDITIONAL_QUOTAS
-
 
 class Holder(IntEnum):
     """Whether a quota applies to a bucket or to a user."""
@@ -468,7 +466,7 @@ class SetQuota:
     replaces: Quota | None = None
     """The quota that must currently be stored, for compare-and-swap.
 
-    A mismatch gives Conflict meta.quota_changed. The field is supported from REPLACES_VERSION on.
+    A mismatch gives Conflict meta.quota_changed. The field is supported from `gates.CONDITIONAL_QUOTAS` on.
     """
 
 

@@ -40,7 +40,6 @@ PART_BYTES_MIN = 5 * 1024 * 1024
 """The minimum size of every part but the last."""
 UNSEEN = LogIndex(0)
 """Stands for an unknown log index of a row's last change. Commands from earlier releases did not carry that index."""
-IMPORT_VERSION = gates.VERSION_IMPORT
 DELETE_SEEN_VERSION = gates.DELETE_SEEN
 """The first shard version that supports DeleteSeen."""
 
@@ -65,7 +64,7 @@ class Precondition:
 class Imported:
     """Marks a write as an imported version, which keeps its original timestamp instead of becoming the latest.
 
-    It needs control group version IMPORT_VERSION. The write can fail with InvalidArgument, Conflict
+    It needs control group version `gates.VERSION_IMPORT`. The write can fail with InvalidArgument, Conflict
     objects.precondition_failed, PermissionDenied objects.locked or Unavailable meta.clock_behind.
     """
 
@@ -433,8 +432,6 @@ class SweepFences:
 
 # Commands to one version of an object: delete it, lock it, change its metadata.
 
-REPLACES_VERSION = gates.CONDITIONAL_LOCKS
-
 
 @frozen
 class DeleteVersion:
@@ -453,7 +450,7 @@ class DeleteVersion:
     expected_stamp: int = 0
     """If nonzero, the timestamp that the version must have. A mismatch fails with Conflict meta.object_changed.
 
-    Needs IMPORT_VERSION.
+    Needs `gates.VERSION_IMPORT`.
     """
     marker_headers: bytes = b""
     """Headers that name the remover, for the trash."""
@@ -479,7 +476,7 @@ class LockVersion:
     replaces: Lock | None = None
     """The lock that the version must have now. A mismatch fails with Conflict meta.object_changed.
 
-    It is set from control group version REPLACES_VERSION on.
+    It is set from control group version `gates.CONDITIONAL_LOCKS` on.
     """
 
 

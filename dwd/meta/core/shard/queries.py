@@ -57,7 +57,7 @@ class HeadObject(ShardQuery[ObjectAnswer]):
     version: int = CURRENT
     """The version ID: a timestamp, or a constant of `dwd.base.versions`. LATEST may select a delete marker."""
     imported_as: str = ""
-    """If set, the query finds the imported version that had this ID on its source server. Needs IMPORT_VERSION."""
+    """If set, finds the imported version that had this ID on its source server. Needs `gates.VERSION_IMPORT`."""
 
 
 @frozen

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
@@ -10,8 +9,6 @@ from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
-ERASURE_VERSION = gates.BUNDLE_ERASURE
-"""The first shard version that supports `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
 """The error code for a put that cannot join its bundle.
 
@@ -38,7 +35,7 @@ class MoveMembers:
     stored: StoredBlock
     members: tuple[BundleMember, ...]
     source: BlockId = UNNAMED
-    """The bundle that the members were read from. It is set from ERASURE_VERSION on.
+    """The bundle that the members were read from. It is set from `gates.BUNDLE_ERASURE` on.
 
     The move is refused unless all members are still in that bundle. Otherwise a slow rewrite could bring back bytes
     that a disposal (a certified deletion) has just removed.

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from dwd.base import gates
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import JobId, Stamp
@@ -19,8 +18,6 @@ from dwd.meta.core.shard.replication.rows import Content, Reservation, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NO_TRACKER = "meta.no_vigil"
-REPAIR_VERSION = gates.RESTORE_REPAIRS
-BUNDLES_VERSION = gates.RESTORE_BUNDLES
 PLACEMENTS_MAX = 256
 """The most versions that one command restores. It must never change, because inline data IDs derive from it."""
 
@@ -66,13 +63,13 @@ class VersionPlacement:
 
     Its data is in `inline`, is in one `block`, or was sent with StageSaved. With `member`, the block is a new bundle
     that it shares with other versions of the command, and belongs to the key of the first of them. That requires
-    BUNDLES_VERSION.
+    `gates.RESTORE_BUNDLES`.
 
     If `over` is set, the version instead supersedes the key's latest version, whose timestamp must still equal `over`.
     A versioned bucket then gets a new version, so nothing is lost.
 
     If `repairs` is set, only the data of an otherwise identical version is replaced, so no object lock is violated.
-    Daemons before REPAIR_VERSION ignore this flag.
+    Daemons before `gates.RESTORE_REPAIRS` ignore this flag.
     """
 
     slot: Slot

@@ -6,7 +6,6 @@ undecided write. A request with an `era` that the shard lacks fails with Unavail
 
 from __future__ import annotations
 
-from dwd.base import gates
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
@@ -16,7 +15,6 @@ from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote,
 NEWS_MAX = 200
 VOTES_MAX = 200
 COUNTED_VOTES_MAX = 10_000
-COUNT_VOTES_VERSION = gates.COUNT_VOTES
 
 
 @frozen
@@ -139,7 +137,7 @@ class UnusedVotesPage:
 class CountUnusedVotes(ShardQuery[UnusedVotesPage]):
     """Scans the Paxos state of up to COUNTED_VOTES_MAX keys, and counts the keys that have no object.
 
-    Needs COUNT_VOTES_VERSION.
+    Needs `gates.COUNT_VOTES`.
     """
 
     bucket: str
