@@ -1,17 +1,59 @@
 """Backs buckets up into repositories, archives their changes, and restores them."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS, RESERVATIONS
 from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
+from dwd.features.backup.core.control_kinds import PAUSED
 from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.features.backup.usage import has_restores, needs_notices, needs_sweeping, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Resumed, Saved
 from dwd.net.middleware.request import Effect
 from dwd.runtime.pacing import PACE_FULL
 
+OWN_KINDS = (
+    Kind(
+        name="backup_repositories",
+        title="Backup repositories",
+        records={"backup.repo": Saved("repository", Resumed.ON_TAKE_OVER)},
+        handler="dwd.features.backup.kind_handlers:RepositoryHandler",
+        after=("remotes",),
+    ),
+    Kind(
+        name="backup_policies",
+        title="Backup policies",
+        records={"backup.policy": Saved("backup policy", Resumed.ON_TAKE_OVER)},
+        handler="dwd.features.backup.kind_handlers:BackupPolicyHandler",
+        after=("backup_repositories", "buckets", "canaries"),
+    ),
+    Kind(
+        name="schedules",
+        records={"schedule": Saved("schedule", Resumed.ON_TAKE_OVER, progress=("due_unix_ms", "last_job", "trouble"))},
+    ),
+    Kind(
+        name="backup_runs",
+        records={
+            **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), HISTORY),
+            **dict.fromkeys(("backup.locked", "backup.archive_end"), DERIVED),
+            **dict.fromkeys(("backup.gate", "backup.track", "backup.deleted_key"), TEMPORARY),
+        },
+    ),
+    Kind(
+        name="restore_lists",
+        records=dict.fromkeys(("restore.list", "restore.list_key", "restore.list_part"), TEMPORARY),
+    ),
+    Kind(
+        name="restores",
+        records={
+            PAUSED: Saved("paused record"),
+            **dict.fromkeys(("restore.attempt", "restore.pending", "restore.incomplete"), TEMPORARY),
+            "restore.speed": HISTORY,
+        },
+    ),
+)
 _WORKERS = "dwd.features.backup.wiring:workers"
 _JOBS = "dwd.features.backup.wiring:job_kinds"
 
@@ -92,7 +134,7 @@ FEATURE = Feature(
         WorkerSpec("dr.founding", "dwd.features.backup.wiring:bootstrap_workers", exists=starts_from_backup),
     ),
     extensions=(
-        KINDS.add("dwd.features.backup.kinds:KINDS"),
+        KINDS.add("dwd.features.backup.feature:OWN_KINDS"),
         DOCTOR_CHECKS.add("dwd.features.backup.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.backup.wiring:add_status", when=has_restores),
         REMOTE_CHECKS.add("dwd.features.backup.wiring:check_remote"),

@@ -1,6 +1,6 @@
 """Classifies data, enforces the controls of a compliance framework, and reports to auditors."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind, Replication
 from dwd.api.admin.points import KEY_IMPORTS, NOT_ROLLED_BACK, PERSONAL_KEYS, SETTINGS_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
@@ -15,10 +15,70 @@ from dwd.features.compliance.settings import (
     LOGOFF,
     REVIEW_INTERVAL,
 )
-from dwd.features.compliance.usage import has_sessions, is_in_use, should_watch_settings
+from dwd.features.compliance.usage import TOTP_RECORDS, has_sessions, is_in_use, should_watch_settings
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Saved
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
+_EVIDENCE = LeftOut(
+    "It is evidence about the lost cluster, and goes into evidence packages.",
+    "incidents, access reviews and disposal certificates are not restored: keep the old evidence packages",
+)
+
+
+OWN_KINDS = (
+    Kind(name="frameworks", title="Compliance frameworks", stored_with="settings", replication=Replication.ALL_REGIONS),
+    Kind(
+        name="data_classes",
+        title="Retention and legal holds of data classes",
+        records={
+            "classes": Saved("retention or legal hold", merged=True),
+            "class.proposal": DERIVED,
+            **dict.fromkeys(("class.inventory", "class.blocks"), TEMPORARY),
+        },
+        replication=Replication.ALL_REGIONS,
+    ),
+    Kind(
+        name="grants",
+        title="Grants and key holders",
+        records={
+            "compliance.grant": Saved("grant", bucket_stamp="bucket_created"),
+            "compliance.holder": Saved("key holder"),
+            "compliance.session": TEMPORARY,
+            "compliance.ends": DERIVED,
+        },
+    ),
+    Kind(
+        name="second_factors",
+        title="Second factors",
+        records={
+            TOTP_RECORDS: Saved("second factor", progress=("used_step", "failures", "tried_ms"), in_drills=False),
+            "compliance.totp_pending": TEMPORARY,
+        },
+    ),
+    Kind(
+        name="emergency_access",
+        title="Emergency access",
+        records={
+            "compliance.emergency": LeftOut(
+                "Emergency access applies to one emergency, and the audit log records each use.",
+                "emergency access is not restored: review its last uses in the old audit log",
+            )
+        },
+    ),
+    Kind(
+        name="evidence",
+        title="Incidents, access reviews and evidence",
+        records={
+            **dict.fromkeys(("incident.open", "incident.closed", "incident.story", "incident.count"), _EVIDENCE),
+            **dict.fromkeys(("review.head", "review.page", "class.certificate"), _EVIDENCE),
+            **dict.fromkeys(
+                ("compliance.sheet", "compliance.baseline", "compliance.drift", "compliance.search"), DERIVED
+            ),
+            "compliance.history": HISTORY,
+        },
+    ),
+)
 _WORKERS = "dwd.features.compliance.startup:build_compliance_workers"
 
 FEATURE = Feature(
@@ -134,7 +194,7 @@ FEATURE = Feature(
             when=lambda context: context.meta.view.has_records("compliance.holder"),
         ),
         PERSONAL_KEYS.add("dwd.features.compliance.enforcement.grant_store:is_assigned"),
-        KINDS.add("dwd.features.compliance.kinds:KINDS"),
+        KINDS.add("dwd.features.compliance.feature:OWN_KINDS"),
         SETTINGS_CHECKS.add("dwd.features.compliance.enforcement.floors:require_compliant"),
         NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_framework_setting"),
         GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),

@@ -1,14 +1,21 @@
 """Declares the upgrade feature, which upgrades or rolls back a running cluster, node by node."""
 
-from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
 from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.features.alerting.points import ALERT_RULES, LEADER_SIGNALS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
+from dwd.meta.core.control.backup_rules import TEMPORARY
 from dwd.meta.core.control.state import Part
 from dwd.net.middleware.request import Effect
 
+OWN_KINDS = (
+    Kind(
+        name="upgrades",
+        records=dict.fromkeys(("upgrade.run", "upgrade.node", "upgrade.itinerary", "upgrade.consent"), TEMPORARY),
+    ),
+)
 _FINALIZES = {"auto_finalize": "upgrade.finalize"}
 _WORKERS = "dwd.features.upgrade.wiring:workers"
 _JOBS = "dwd.features.upgrade.wiring:job_kinds"
@@ -53,7 +60,7 @@ FEATURE = Feature(
     ),
     workers=(WorkerSpec("upgrade.tend", _WORKERS, when=has_records("upgrade.run"), wakes_on=frozenset({Part.JOBS})),),
     extensions=(
-        KINDS.add("dwd.features.upgrade.kinds:KINDS"),
+        KINDS.add("dwd.features.upgrade.feature:OWN_KINDS"),
         DOCTOR_CHECKS.add("dwd.features.upgrade.doctor:CHECKS"),
         CLUSTER_STATUS.add("dwd.features.upgrade.progress:add_status"),
         EXPLAINERS.add("dwd.features.upgrade.why:FINDERS"),
