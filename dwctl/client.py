@@ -5,6 +5,7 @@ grpc takes a quarter of a second to import, so this module is imported only by c
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Any
@@ -17,11 +18,11 @@ from dwctl.dial import Answering, Dial
 from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current_invocation
 from dwctl.output import chosen_output
-from dwctl.releases import describe_release_mismatch, unsupported_method_error
 from dwctl.services import Services
 from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
-from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
+from dwd.base.version import VERSION
 lazy from dwctl.probe import diagnose_unreachable
 
 SERVER_NAME = "node.dwd"
@@ -196,3 +197,41 @@ def translate(error: grpc.RpcError, *, changing: bool, version: str = "") -> DwE
     if status is grpc.StatusCode.UNIMPLEMENTED:
         return unsupported_method_error(version, details)
     return DwError("dwctl.rpc_failed", f"{status.name}: {details}", hint="see the daemon's log for details")
+
+
+def describe_release_mismatch(theirs: str) -> str:
+    """Returns a warning if the node's release, `theirs`, has a different major or minor version than dwctl.
+
+    Otherwise returns an empty string. `dwctl upgrade` commands expect older nodes, so they get no warning about those.
+    A mismatch is not fatal, because newer releases only add fields to RPC messages.
+    """
+    if not _parse_release(theirs) or _parse_release(theirs)[:2] == _parse_release(VERSION)[:2]:
+        return ""
+    if _parse_release(theirs) > _parse_release(VERSION):
+        return (
+            f"warning: dwctl {VERSION} is older than the node (dwd {theirs}), so output may be incomplete; "
+            "upgrade dwctl"
+        )
+    if current_invocation().upgrading:
+        return ""
+    return f"warning: dwctl {VERSION} is newer than the node (dwd {theirs}), which may reject or ignore new features"
+
+
+def unsupported_method_error(theirs: str, details: str) -> VersionRefused:
+    """Returns the error for an RPC method that the node does not have. `theirs` is the node's release."""
+    if _parse_release(theirs) > _parse_release(VERSION):
+        return VersionRefused(
+            "dwctl.later_daemon",
+            f"dwctl {VERSION} is older than the node (dwd {theirs}), which no longer supports this request: {details}",
+            hint=f"install dwctl {theirs}",
+        )
+    release = f" ({theirs}; dwctl is {VERSION})" if theirs not in {"", VERSION} else ""
+    return VersionRefused(
+        "dwctl.earlier_daemon",
+        f"the node runs an older dwd{release}, which does not support this request: {details}",
+        hint="put a node of this version first in the context, or upgrade the node; see `dwctl cluster status`",
+    )
+
+
+def _parse_release(release: str) -> tuple[int, ...]:
+    return tuple(int(number) for number in re.findall(r"\d+", release)[:3])

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from dwctl.releases import describe_release_mismatch, unsupported_method_error
+from dwctl.client import describe_release_mismatch, unsupported_method_error
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, Unavailable
 from dwd.base.version import VERSION
 from dwd.pb.admin.v1 import jobs_pb2 as pb

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from dwctl.client import describe_release_mismatch
 from dwctl.commands.features.upgrade import launch
 from dwctl.plans import planning_timeout
-from dwctl.releases import describe_release_mismatch
 from dwctl.upgrades.page import STAGES
 from dwd.base.errors import Unavailable
 from dwd.features.upgrade.core.arguments import parse_spec

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.rpc.what_if_regions import judge_region_loss
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import join_first_few
@@ -19,6 +19,7 @@ from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.control.lookup import resolve_device, resolve_node
 from dwd.objects.damaged_versions import SupposedLoss
 from dwd.pb.admin.v1 import topology_pb2 as pb
+from dwd.regions.failover.core.loss_findings import summarize_loss
 
 NAMES_MAX = 5000
 """The most devices, nodes, racks and zones in one request."""
@@ -96,3 +97,10 @@ def _resolve_rack(places: set[tuple[str, str]], name: str) -> tuple[str, str]:
         hint = f"use one of {join_first_few('/'.join(place) for place in matches)}"
         raise InvalidArgument("what_if.ambiguous_rack", f"several zones have a rack {name!r}", hint=hint)
     return matches[0]
+
+
+async def judge_region_loss(context: AdminContext, regions: Sequence[str]) -> Verdict:
+    """Raises NotFound outside a federation or for an unknown region, and the errors of `MetaClient`."""
+    if (monitor := context.regions.failover.readiness) is None:
+        raise InvariantViolation("the node has no readiness monitor")
+    return summarize_loss(*await monitor.judge(regions))

@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 
-from dwd.api.admin.context import AdminContext
+from dwd.api.admin.context import OPERATOR, AdminContext
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
-from dwd.api.admin.settings.minio_switch import check_minio_mode_change
 from dwd.api.admin.settings.names import format_setting_key, format_stored_value
 from dwd.api.admin.settings.needed_versions import require_supported
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
@@ -30,7 +29,11 @@ from dwd.meta.core.control.commands import ControlCommand, SetSetting
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.records import retry_on_conflict
 from dwd.net.middleware.current import guard_change, record_audit_change
+from dwd.objects.settings import MINIO_COMPATIBLE
+from dwd.objects.values import VersionRequest
+from dwd.runtime.concurrency import for_each_concurrent
 
+BUCKETS_AT_ONCE = 16
 CHANGES_SHOWN = 5
 _SEE = "run `dwctl settings history` to list versions"
 
@@ -249,3 +252,40 @@ def _owner_still_exists(context: AdminContext, row: SettingChangeRow) -> bool:
         bucket = view.bucket(scope.bucket)
         return bucket is not None and bucket.created <= row.changed
     return scope.node is None or view.topology().node(scope.node) is not None
+
+
+async def check_minio_mode_change(context: AdminContext, proposal: Proposal) -> tuple[str, ...]:
+    """Checks a change of MinIO compatibility, and returns notes for the operator.
+
+    In that mode, clients cannot reach objects whose keys start with a slash. Raises InvalidArgument
+    settings.contradiction if the change would hide such objects.
+    """
+    buckets = [scope.bucket for name, scope in map(split_key, proposal.edits) if name == MINIO_COMPATIBLE.name]
+    if not buckets:
+        return ()
+    if not all(buckets):
+        buckets = [info.name for info in await context.objects.buckets(OPERATOR, deadline=context.deadline())]
+
+    async def check(bucket: str) -> None:
+        was_on, is_on = (
+            MINIO_COMPATIBLE.effective_value(texts, bucket=bucket) for texts in (proposal.before, proposal.after)
+        )
+        if is_on and not was_on and await _has_key_with_leading_slash(context, bucket):
+            raise InvalidArgument(
+                "settings.contradiction",
+                f"bucket {bucket} has keys that start with a slash, which {MINIO_COMPATIBLE.name} makes unreachable",
+                hint="rename those objects and delete their versions, or set it to off for this bucket",
+            )
+
+    await for_each_concurrent(buckets, check, at_once=BUCKETS_AT_ONCE)
+    if context.meta.view.federation() is None:
+        return ()
+    return (f"{MINIO_COMPATIBLE.name} applies only to this region. Make the same change in the others.",)
+
+
+async def _has_key_with_leading_slash(context: AdminContext, bucket: str) -> bool:
+    request = VersionRequest(bucket=bucket, prefix="/", limit=1)
+    try:
+        return bool((await context.objects.list_versions(OPERATOR, request, deadline=context.deadline())).versions)
+    except NotFound:
+        return False

@@ -13,11 +13,13 @@ Source: PostgreSQL manual, "Message Formats"; dwd.features.sql.postgres.core.par
 from __future__ import annotations
 
 import array
+import json
 import re
 import struct
 import sys
 from collections.abc import Callable, Mapping
 from itertools import islice
+from typing import Any
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -27,10 +29,9 @@ from duckdb.sqltypes import VARCHAR, DuckDBPyType
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.postgres.core.frontend import expand_formats
 from dwd.features.sql.postgres.core.types import EPOCH_DAYS, EPOCH_MICROSECONDS, JSON, NUMERIC_NEGATIVE, PgType, type_of
-from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, join_row_pieces
+from dwd.features.sql.worker.encoders.base import Encoded, Values, columns_of, join_row_pieces, map_leaf_types
 from dwd.features.sql.worker.encoders.lines import quote_non_finite
 from dwd.features.sql.worker.files.expressions import call, case_when
-from dwd.features.sql.worker.postgres.nested_json import replace_json_types, restore_nested_json
 from dwd.features.sql.worker.postgres.translation.text_forms import text_corrections
 
 _ARRAY_CODES = {1: "b", 2: "h", 4: "i", 8: "q"}
@@ -227,3 +228,40 @@ _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
 }
 _FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _encode_numeric, "interval": _encode_interval}
 """The types whose binary form is made from their text."""
+
+
+def replace_json_types(kind: DuckDBPyType) -> DuckDBPyType:
+    """Returns the type with VARCHAR in the place of JSON, whose numbers DuckDB would round when serializing them."""
+    return map_leaf_types(kind, lambda leaf: VARCHAR if str(leaf) == "JSON" else leaf)
+
+
+def restore_nested_json(text: str, kind: DuckDBPyType) -> str:
+    """Turns the strings in `text` that stand for nested JSON values back into JSON.
+
+    `text` is the JSON form of a value of type `kind` that was cast to `replace_json_types(kind)`.
+    """
+    return _serialize(json.loads(text, parse_float=str.encode, parse_int=str.encode, object_pairs_hook=tuple), kind)
+
+
+def _serialize(value: object, kind: DuckDBPyType) -> str:
+    """Serializes a parsed JSON value, in which numbers are bytes and objects are tuples of pairs."""
+    if isinstance(value, bytes):
+        return value.decode()
+    if isinstance(value, list):
+        return "[" + ",".join(_serialize(item, _child_type(kind, index, "")) for index, item in enumerate(value)) + "]"
+    if isinstance(value, tuple):
+        pairs = (
+            f"{_serialize(name, VARCHAR)}:{_serialize(item, _child_type(kind, index, name))}"
+            for index, (name, item) in enumerate(value)
+        )
+        return "{" + ",".join(pairs) + "}"
+    return value if isinstance(value, str) and str(kind) == "JSON" else json.dumps(value, ensure_ascii=False)
+
+
+def _child_type(kind: DuckDBPyType, position: int, name: str) -> DuckDBPyType:
+    child: Any = None
+    if kind.id == "union":
+        child = dict(kind.children).get(name)
+    elif (index := {"list": 0, "array": 0, "map": 1, "struct": position, "tuple": position}.get(kind.id)) is not None:
+        child = kind.children[index][1]
+    return child if isinstance(child, DuckDBPyType) else VARCHAR

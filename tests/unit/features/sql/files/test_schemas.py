@@ -13,7 +13,7 @@ import pytest
 
 from dwd.base.errors import DwError
 from dwd.features.sql.worker.files import parquet_reader
-from dwd.features.sql.worker.files.json_fractions import quote_long_fractions
+from dwd.features.sql.worker.files.json_reader import quote_long_fractions
 from dwd.features.sql.worker.files.source import SEPARATE_COLUMNS_MAX
 from tests.support.fakes.lying_files import parquet
 from tests.support.fakes.sql_in_process import InProcess
