@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -168,6 +167,9 @@ def finish_trace(record: AccessRecord, interface: str, seconds: float, clock: Cl
     """
     if record.trace is None:
         return Exemplar(seconds, clock.unix_ms(), record.request_id, "")
+    if not record.trace.trace.is_detailed:
+        sampling.discard_request(record.trace)
+        return None
     attributes: dict[str, Attribute] = {
         "dwd.request_id": record.request_id,
         "dwd.bucket": record.bucket if record.bucket.isascii() else "",
@@ -191,35 +193,40 @@ def finish_trace(record: AccessRecord, interface: str, seconds: float, clock: Cl
 
 def offer_to_traces(record: AccessRecord, interface: str, seconds: float, clock: Clock, waited: float = 0.0) -> None:
     """Gives a finished request to the running traces whose filters select it. Call it before `finish_trace`."""
-    line = ""
-    for wanted in watched_requests.list_filters(clock.monotonic()):
+    watched_requests.drop_ended_leases(clock.monotonic())
+    fields: tuple[object, ...] = ()
+    for wanted, buffer in watched_requests.BUFFERS.items():
         if wanted.matches(record.bucket, record.caller, record.credential, record.status, seconds):
-            line = line or _describe_for_trace(record, interface, seconds, clock.unix_ms(), waited)
-            watched_requests.BUFFERS[wanted].add(line)
+            fields = fields or _describe_for_trace(record, interface, seconds, clock.unix_ms(), waited)
+            buffer.add(fields)
 
 
-def _describe_for_trace(record: AccessRecord, interface: str, seconds: float, unix_ms: int, waited: float) -> str:
+def _describe_for_trace(
+    record: AccessRecord, interface: str, seconds: float, unix_ms: int, waited: float
+) -> tuple[object, ...]:
+    """Returns the fields in the order in which `dwd.api.admin.rpc.feeds.local` reads them."""
     steps = {} if record.trace is None else sum_steps(record.trace)
-    fields = {
-        "unix_ms": unix_ms,
-        "request_id": record.request_id,
-        "interface": interface,
-        "user": record.caller,
-        "access_key": record.credential[:NAME_CHARACTERS_MAX],
-        "address": record.sender.address,
-        "method": record.method,
-        "operation": record.operation,
-        "bucket": record.bucket[:NAME_CHARACTERS_MAX],
-        "key": record.key[:KEY_BYTES_MAX],
-        "status": record.status,
-        "received_bytes": record.bytes_in,
-        "sent_bytes": record.bytes_out,
-        "duration_us": round(seconds * 1e6),
-        "steps_us": steps | {"client": round(waited * 1e6)} if waited > 0 else steps,
-        "error": record.s3_error or record.error,
-        "reason": record.reason,
-    }
-    return json.dumps(fields)
+    if waited > 0:
+        steps["client"] = round(waited * 1e6)
+    return (
+        record.credential[:NAME_CHARACTERS_MAX],
+        record.caller,
+        record.bucket[:NAME_CHARACTERS_MAX],
+        record.key[:KEY_BYTES_MAX],
+        record.reason,
+        record.sender.address,
+        unix_ms,
+        record.request_id,
+        interface,
+        record.method,
+        record.operation,
+        record.status,
+        record.bytes_in,
+        record.bytes_out,
+        round(seconds * 1e6),
+        steps,
+        record.s3_error or record.error,
+    )
 
 
 def record_request(

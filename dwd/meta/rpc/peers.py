@@ -82,7 +82,7 @@ class GrpcPeers:
             raise Unavailable("meta.node_unknown", "the address of the node is unknown") from error
         request.milliseconds_left = max(1, int((deadline - self._clock.monotonic()) * 1000))
         with tracing.span("meta.forward", peer=hex_id(node), group=request.group) as span:
-            request.traced = span is not None
+            request.traced = span is not None and span.takes_children
             link.admit(GroupId(request.group))
             reply = await link.ask(request, size=size, deadline=deadline, tag=None)
             if span is not None:

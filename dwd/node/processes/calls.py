@@ -45,7 +45,7 @@ STALL_SECONDS = 3_600.0
 CALLS_MAX = 8_192
 WINDOW_BYTES = 256 * MIB
 
-_HEAD = struct.Struct(">BQd?")
+_HEAD = struct.Struct(">BQd??")
 _SPANS = struct.Struct(">BI")
 _TRACED = 2
 _DONE, _FAILED = b"\0", b"\1"
@@ -126,7 +126,8 @@ class IpcClient:
         seconds = CALL_SECONDS if deadline is None else deadline - now
         traced = tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext()
         with traced as span:
-            request = (_HEAD.pack(verb, subject, seconds, span is not None), payload)
+            is_detailed = span is not None and span.trace.is_detailed
+            request = (_HEAD.pack(verb, subject, seconds, span is not None, is_detailed), payload)
             until = now + seconds + GRACE_SECONDS
             answer = await self._rpc.ask(request, size=count_bytes(request), deadline=until, tag=verb)
         if span is not None and answer[0] == _TRACED:
@@ -142,11 +143,11 @@ async def serve_ipc_calls(carrier: SocketCarrier, handlers: Handlers, clock: Clo
     """Serves an `IpcClient` until its process exits. Handlers start in the order of their calls."""
 
     async def run_handler(request: memoryview) -> Pieces:
-        verb, subject, seconds, traced = _HEAD.unpack_from(request)
+        verb, subject, seconds, traced, is_detailed = _HEAD.unpack_from(request)
         ipc_call = IpcCall(subject, bytes(request[_HEAD.size :]), clock.monotonic() + seconds)
         if not traced:
             return _DONE, await handlers[verb](ipc_call)
-        recording = tracing.Recording(clock, _SPAN_NAMES[verb])
+        recording = tracing.Recording(clock, _SPAN_NAMES[verb], is_detailed=is_detailed)
         try:
             with recording:
                 pieces: Pieces = (_DONE, await handlers[verb](ipc_call))

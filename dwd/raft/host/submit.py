@@ -44,7 +44,7 @@ async def submit(
         if (
             span
             and (times := persister.get_write_times(group, applied.index))
-            and (write := span.start_child("device.write_log"))
+            and (write := span.start_child("device.write_log", {}))
         ):
             write.began, write.ended = times
         return applied

@@ -121,7 +121,9 @@ def begin_request(clock: Clock) -> Recording | None:
 
     The trace becomes the current one. The same task must pass the root span to `end_request`.
     """
-    return None if _Process.sampler is None and not BUFFERS else Recording(clock, "").__enter__()
+    if _Process.sampler is None and not BUFFERS:
+        return None
+    return Recording(clock, "", is_detailed=_Process.sampler is not None).__enter__()
 
 
 def end_request(
@@ -134,6 +136,12 @@ def end_request(
     trace_id = "" if sampler is None else sampler.sample_trace(root, request_id, body_bytes=body_bytes)
     root.children = []
     return trace_id
+
+
+def discard_request(root: Recording) -> None:
+    """Ends a trace that cannot be exported."""
+    root.__exit__(None, None, None)
+    root.children = []
 
 
 def trace_id_of(request_id: str) -> str:

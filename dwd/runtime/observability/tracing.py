@@ -7,6 +7,7 @@ Returned spans carry only relative times, so the nodes' clocks are never compare
 Invariants:
 * Outside a traced request, `span` costs one read of a context variable.
 * A process records at most SPANS_MAX spans of one request, and none once the request has ended.
+* A trace that cannot be exported records only the spans that `sum_steps` reads.
 """
 
 from __future__ import annotations
@@ -48,7 +49,7 @@ class Returned(NamedTuple):
 class Span:
     """One step of a request. Times are monotonic seconds. In a `with` block it is the parent of new spans."""
 
-    __slots__ = ("_outer", "attributes", "began", "children", "ended", "error", "name", "trace")
+    __slots__ = ("_outer", "attributes", "began", "children", "ended", "error", "name", "takes_children", "trace")
 
     def __init__(self, trace: Trace, name: str, attributes: dict[str, Attribute]) -> None:
         self.trace, self.name, self.attributes = trace, name, attributes
@@ -56,6 +57,7 @@ class Span:
         self.ended: float | None = None
         self.error = ""
         self.children: list[Span | Returned] = []
+        self.takes_children = trace.is_detailed or name.startswith(_WRAPPERS)
         self._outer: Span | None = None
 
     def __enter__(self) -> Self:
@@ -76,9 +78,9 @@ class Span:
         if error is not None:
             self.error = error.code if isinstance(error, DwError) else type(error).__name__
 
-    def start_child(self, name: str, **attributes: Attribute) -> Span | None:
-        """Starts a child span, or returns None if the trace is full or closed."""
-        if not self.trace.admit_span():
+    def start_child(self, name: str, attributes: dict[str, Attribute]) -> Span | None:
+        """Starts a child span, or returns None if the trace is full or closed, or does not need it."""
+        if not (self.takes_children and self.trace.admit_span()):
             return None
         self.children.append(child := Span(self.trace, name, attributes))
         return child
@@ -92,10 +94,10 @@ class Span:
 class Trace:
     """The state shared by one request's spans in one process."""
 
-    __slots__ = ("clock", "is_open", "spans")
+    __slots__ = ("clock", "is_detailed", "is_open", "spans")
 
-    def __init__(self, clock: Clock) -> None:
-        self.clock = clock
+    def __init__(self, clock: Clock, *, is_detailed: bool) -> None:
+        self.clock, self.is_detailed = clock, is_detailed
         self.spans = 0
         """The number of spans requested, including those dropped beyond SPANS_MAX."""
         self.is_open = True
@@ -111,8 +113,9 @@ class Recording(Span):
 
     __slots__ = ()
 
-    def __init__(self, clock: Clock, name: str) -> None:
-        super().__init__(Trace(clock), name, {})
+    def __init__(self, clock: Clock, name: str, *, is_detailed: bool = True) -> None:
+        super().__init__(Trace(clock, is_detailed=is_detailed), name, {})
+        self.takes_children = True
 
     def end(self, error: BaseException | None = None) -> None:
         """Ends the root span, and closes the trace to new spans."""
@@ -131,13 +134,13 @@ def span(name: str, **attributes: Attribute) -> AbstractContextManager[Span | No
     `name` has the form "package.step". Attributes must not contain secrets or S3 object keys.
     """
     parent = _current.get()
-    return _OFF if parent is None else parent.start_child(name, **attributes) or _OFF
+    return _OFF if parent is None else parent.start_child(name, attributes) or _OFF
 
 
 def begin_span(name: str, **attributes: Attribute) -> Span | None:
     """Starts a span for work that does not fit a `with` block. The caller must call `end` on it."""
     parent = _current.get()
-    return None if parent is None else parent.start_child(name, **attributes)
+    return None if parent is None else parent.start_child(name, attributes)
 
 
 def record_for_caller(clock: Clock, name: str, *, wanted: bool) -> AbstractContextManager[Recording | None]:
@@ -152,7 +155,7 @@ def record_shared_span(name: str, parents: Iterable[Span | None]) -> Iterator[No
     if not waiting:
         yield
         return
-    with Recording(waiting[0].trace.clock, name) as root:
+    with Recording(waiting[0].trace.clock, name, is_detailed=waiting[0].trace.is_detailed) as root:
         for parent in waiting:
             parent.children.append(root)
         yield
@@ -169,7 +172,10 @@ def sum_steps(root: Span) -> dict[str, int]:
 
 
 def _sum_by_name(steps: list[_Step]) -> dict[str, int]:
-    sums: dict[str, int] = {}
+    sums = {name: round((ended - began) * 1e6) for began, ended, name in steps}
+    if len(sums) == len(steps):
+        return sums
+    sums = {}
     counted_until: dict[str, float] = {}
     for began, ended, name in sorted(steps):
         start = max(began, counted_until.get(name, began))

@@ -55,12 +55,13 @@ def trace(
             began = time.monotonic()
             sink.note(f"tracing on {join_first_few(page.node for page in pages if not page.error) or 'no node yet'}")
         ended = sorted(((row, page.node) for page in pages for row in page.requests), key=lambda pair: pair[0].unix_ms)
-        for request, name in ended[: None if limit is None else limit - printed]:
-            printed += 1
-            if sink.as_json:
+        shown = ended[: None if limit is None else limit - printed]
+        printed += len(shown)
+        if sink.as_json:
+            for request, name in shown:
                 sink.print_result({**as_document(request), "node": name}, "")
-            else:
-                print_line(_format_request(request, name))
+        elif shown:
+            print_line("\n".join(_format_request(request, name) for request, name in shown))
         if printed == limit or time.monotonic() >= began + seconds:
             break
     if feed.has_gaps:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -219,4 +218,4 @@ async def test_trace_gives_the_reason_of_a_refusal(api: Rest) -> None:
         await api.call("GET", PAGE)  # the first request has ended once this one is answered
     finally:
         watched_requests.adopt_filters(())
-    assert "revoked" in json.loads(buffer.read(0)[0].lines[0])["reason"]
+    assert "revoked" in buffer.read(0)[0][0].encoded

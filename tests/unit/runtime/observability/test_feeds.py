@@ -19,10 +19,17 @@ from dwd.base.errors import Busy, PermissionDenied
 from dwd.base.feed_gaps import describe_gaps
 from dwd.base.redaction import REDACTED
 from dwd.meta.core.control.iam.details import IAM_API
+from dwd.net.http.proxies import Sender
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.observability import increments, logs, recent_lines, sampling, tracing, watched_requests
 from dwd.runtime.observability.recent_lines import Batch, RecentLines
-from dwd.runtime.observability.watched_requests import FILTERS_MAX, LEASE_SECONDS, RequestFilter
+from dwd.runtime.observability.watched_requests import (
+    CHUNK_REQUESTS_MAX,
+    FILTERS_MAX,
+    LEASE_SECONDS,
+    RecentRequests,
+    RequestFilter,
+)
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.virtual_time import run_mortally
 
@@ -67,6 +74,60 @@ def test_requests_are_recorded_only_while_a_reader_renews_its_lease() -> None:
     record_request(record, 0.25, clock, log=False)
     assert sampling.begin_request(clock) is None
     assert read_feed(clock, page.cursor, requests={"status_min": 400}).was_interrupted
+
+
+def test_trace_counts_the_requests_that_a_worker_dropped_and_repeats_none() -> None:
+    clock, worker = ManualClock(), RecentRequests()
+    cursor = read_feed(clock, requests={}).cursor
+    daemon = watched_requests.BUFFERS[RequestFilter()]
+    for first, count in ((0, 3), (3, 2 * CHUNK_REQUESTS_MAX + 7)):
+        watched_requests.BUFFERS[RequestFilter()] = worker
+        for number in range(first, first + count):
+            record_request(AccessRecord(request_id=str(number), method="GET", status=200), 0.25, clock, log=False)
+        drained = worker.drain(bytes_max=1_000)
+        watched_requests.BUFFERS[RequestFilter()] = daemon
+        watched_requests.add_worker_requests(((RequestFilter(), drained),))
+        page = read_feed(clock, cursor, requests={})
+        cursor, kept = page.cursor, count % CHUNK_REQUESTS_MAX
+        assert page.missed == count - kept
+        assert [int(row.request_id) for row in page.requests] == list(range(first + count - kept, first + count))
+
+
+def test_every_field_of_a_request_reaches_the_reader(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dwd.api.admin.rpc.feeds.local._hides_keys", lambda *_: False)
+    clock = ManualClock()
+    cursor = read_feed(clock, requests={}).cursor
+    same: dict[str, Any] = {"request_id": "17", "method": "PUT", "operation": "PutObject", "bucket": "b", "status": 403}
+    record = AccessRecord(**same, caller="ann", key="4111111111111111\udcff", bytes_in=5, bytes_out=6, s3_error="No")
+    record.sender, record.reason = Sender(address="127.0.0.2"), "bad token=abc"
+    record_request(record, 0.25, clock, log=False, waited_seconds=0.125)
+    (request,) = read_feed(clock, cursor, requests={}).requests
+    assert request == pb.TracedRequest(
+        **same,
+        unix_ms=clock.unix_ms(),
+        interface="s3",
+        user="ann",
+        address="127.0.0.2",
+        key="411111******1111?",
+        received_bytes=5,
+        sent_bytes=6,
+        duration_us=250_000,
+        steps_us={"client": 125_000},
+        error="No",
+        reason=f"bad token={REDACTED}",
+    )
+
+
+def test_trace_without_an_exporter_records_only_the_steps_that_it_shows() -> None:
+    clock = ManualClock()
+    read_feed(clock, requests={})
+    root = sampling.begin_request(clock)
+    assert root is not None
+    with tracing.span("objects.put"), tracing.span("blocks.write"):
+        assert tracing.begin_span("blocks.fragment") is None
+        clock.advance(1)
+    assert tracing.sum_steps(root) == {"blocks.write": 1_000_000}
+    sampling.discard_request(root)
 
 
 def test_number_of_filters_is_bounded() -> None:

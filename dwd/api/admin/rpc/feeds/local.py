@@ -19,11 +19,11 @@ from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import Unavailable
 from dwd.base.redaction import REDACTED, redact_text
 from dwd.base.settings.frameworks import enabled_frameworks, parse_framework_key
-from dwd.base.work import collect
+from dwd.base.work import Work, collect
 from dwd.meta.view import ControlView
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.observability import increments, recent_lines, watched_requests
-from dwd.runtime.observability.watched_requests import RequestFilter
+from dwd.runtime.observability.watched_requests import Chunk, RequestFilter
 from dwd.runtime.turns import run_in_steps
 
 LINES_A_TURN = 50
@@ -35,29 +35,32 @@ HidesKeys = Callable[[str], bool]
 
 async def read_local_feed(context: AdminContext, request: pb.ReadFeedRequest) -> pb.FeedPage:
     """Returns what follows the cursor. Without one, a trace starts now, and a log with its oldest line. Raises Busy."""
-    view, cursor, is_log = context.meta.view, request.cursor, request.filter.HasField("logs")
-    if is_log:
-        buffer = recent_lines.ALL
-    else:
-        buffer = watched_requests.watch(_build_filter(view, request.filter.requests), context.clock.monotonic())
+    view, cursor = context.meta.view, request.cursor
+    traced = None
+    if not request.filter.HasField("logs"):
+        traced = watched_requests.watch(_build_filter(view, request.filter.requests), context.clock.monotonic())
     waiting = asyncio.timeout(CHILDREN_SECONDS)
     with suppress(TimeoutError):  # a hung child must not silence its node
         async with waiting:
             await increments.gather_process_metrics()  # the heartbeats also carry filters and lines
-    is_continued = cursor.buffer == buffer.id
-    batch, position = buffer.read(cursor.position if is_continued else 0)
+    buffer_id = (traced or recent_lines.ALL).id
+    is_continued = cursor.buffer == buffer_id
     page = pb.FeedPage(
-        cursor=pb.FeedCursor(buffer=buffer.id, position=position),
-        missed=batch.dropped if is_continued else 0,
+        cursor=pb.FeedCursor(buffer=buffer_id),
         was_interrupted=bool(cursor.buffer) and not is_continued,
         has_silent_process=waiting.expired(),
     )
-    hides_keys, lines = cache(partial(_hides_keys, view)), batch.lines
-    if not is_log:
-        requests = (_parse_request(view, line, hides_keys) for line in (lines if cursor.buffer else ()))
-        page.requests.extend(await run_in_steps(collect(requests, LINES_A_TURN)))
+    hides_keys, after = cache(partial(_hides_keys, view)), cursor.position if is_continued else 0
+    if traced:
+        chunks, dropped, page.cursor.position = traced.read(after)
+        page.missed = dropped if is_continued else 0
+        await run_in_steps(_add_requests(page, chunks if cursor.buffer else (), view, hides_keys))
         return page
-    if not is_continued:
+    batch, page.cursor.position = recent_lines.ALL.read(after)
+    lines = batch.lines
+    if is_continued:
+        page.missed = batch.dropped
+    else:
         page.complete_since_unix_ms, page.has_dropped_lines = _find_horizon(
             request.filter.logs, context.clock.unix_ms()
         )
@@ -96,20 +99,44 @@ def _hides_keys(view: ControlView, bucket: str) -> bool:
     return any(enabled_frameworks(topology, name) for name in ((bucket,) if bucket else (s.bucket for s in scopes)))
 
 
-def _parse_request(view: ControlView, line: str, hides_keys: HidesKeys) -> pb.TracedRequest:
-    fields = json.loads(line)
-    access_key = fields.pop("access_key", "")  # it may be a misplaced secret, so only its owner is shown
-    if access_key and not fields["user"]:
-        with suppress(Unavailable):
-            fields["user"] = user.name if (user := view.access_key(_to_unicode(access_key)).user) else ""
-    if fields["key"] and hides_keys(fields["bucket"]):
-        fields["key"] = REDACTED
-    if fields["reason"] and hides_keys(""):  # it can name the source of a copy, in any bucket
-        fields["reason"] = ""
-    fields["reason"] = redact_text(fields["reason"])[0]  # a message of the REST API may quote a request's fields
-    for name in ("bucket", "key", "reason", "address"):
-        fields[name] = mask_card_numbers(_to_unicode(fields[name]))
-    return pb.TracedRequest(**fields)
+def _add_requests(page: pb.FeedPage, chunks: Iterable[Chunk], view: ControlView, hides_keys: HidesKeys) -> Work[None]:
+    """Decodes what `dwd.api.s3.telemetry` has recorded, and removes what the reader may not see."""
+    clean_name = cache(_clean)
+    for chunk in chunks:
+        for access_key, user, bucket, key, reason, address, *others in json.loads(chunk.encoded):
+            unix_ms, request_id, interface, method, operation, status, received, sent, took_us, steps_us, error = others
+            request = page.requests.add(
+                unix_ms=unix_ms,
+                request_id=request_id,
+                interface=interface,
+                user=user or _find_owner(view, access_key),
+                address=clean_name(address),
+                method=method,
+                operation=operation,
+                bucket=clean_name(bucket),
+                key=REDACTED if key and hides_keys(bucket) else _clean(key),
+                status=status,
+                received_bytes=received,
+                sent_bytes=sent,
+                duration_us=took_us,
+                steps_us=steps_us,
+                error=error,
+            )
+            if reason and not hides_keys(""):  # it can name the source of a copy, in any bucket
+                request.reason = _clean(redact_text(reason)[0])  # the REST API may quote a request's fields
+        yield
+
+
+def _find_owner(view: ControlView, access_key: str) -> str:
+    """Returns the name of the key's user, if any. The key itself is never shown, for it may be a misplaced secret."""
+    with suppress(Unavailable):
+        if access_key and (user := view.access_key(_to_unicode(access_key)).user):
+            return user.name
+    return ""
+
+
+def _clean(text: str) -> str:
+    return mask_card_numbers(_to_unicode(text))
 
 
 def _select_lines(lines: Iterable[str], wanted: pb.LogFilter, hides_keys: HidesKeys) -> Iterator[pb.LogLine | None]:
