@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
 from dwd.api.admin.context import AdminContext
-from dwd.base.disk_sets import POOL
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, hex_id
 from dwd.base.policy import Policy
@@ -16,6 +15,7 @@ from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
+from dwd.cluster.decommission.rpc.node_reports import identify_file_system
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 BUCKETS_NAMED_MAX = 20
@@ -131,17 +131,6 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     )
     if capacity.total_bytes or not capacity.devices_excluded:
         reply.usable_capacity.CopyFrom(capacity)
-
-
-def identify_file_system(info: pb.DeviceInfo) -> tuple[object, ...]:
-    """Returns a key that is equal for devices that share their free space, also on different nodes of one machine.
-
-    The datasets of a ZFS pool are separate file systems, but each reports the free space of the whole pool.
-    """
-    disks = sorted(disk for disk_set in info.disks for disk in disk_set.disks)
-    if pools := tuple(disk for disk in disks if disk.startswith(POOL)):
-        return pools
-    return *(disks or [info.node]), info.file_system_id or info.id
 
 
 def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:

@@ -10,7 +10,6 @@ import asyncio
 from collections.abc import Sequence
 from typing import Any
 
-from dwd.api.admin.rpc.protection import identify_file_system
 from dwd.api.console.graph import Graph, Line
 from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.options import ROOT
@@ -18,6 +17,7 @@ from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, V
 from dwd.base.errors import DwError
 from dwd.base.trends import SAMPLES_MIN, decline_per_second
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
+from dwd.cluster.decommission.rpc.node_reports import identify_file_system
 
 LISTED_MAX = 5
 EVENTS_MAX = 6

@@ -65,6 +65,8 @@ class Space:
     reserve: int = 0
     disks: tuple[DiskSet, ...] = ()
     is_rotating: bool = False
+    file_system: tuple[object, ...] = ()
+    """Equal for devices that share their free space, and empty if unknown."""
 
     @property
     def room(self) -> int:

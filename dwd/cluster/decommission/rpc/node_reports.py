@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from dwd.base.disk_sets import DiskSet
+from dwd.base.disk_sets import POOL, DiskSet
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId, group_kind, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.cluster.decommission.core.node_reports import NodeFacts, NodeReports, ScannedTolerance
@@ -62,6 +62,17 @@ def decode_node_reports(replies: Mapping[NodeId, pb.NodeStatusReply], groups: Se
     )
 
 
+def identify_file_system(info: pb.DeviceInfo) -> tuple[object, ...]:
+    """Returns a key that is equal for devices that share their free space, also on different nodes of one machine.
+
+    The datasets of a ZFS pool are separate file systems, but each reports the free space of the whole pool.
+    """
+    disks = sorted(disk for disk_set in info.disks for disk in disk_set.disks)
+    if pools := tuple(disk for disk in disks if disk.startswith(POOL)):
+        return pools
+    return *(disks or [info.node]), info.file_system_id or info.id
+
+
 def decode_spaces(replies: Iterable[pb.NodeStatusReply], *, only_readable: bool) -> dict[DeviceId, Space]:
     """Returns the space of each device that reported it, with that of the trash as free.
 
@@ -75,6 +86,7 @@ def decode_spaces(replies: Iterable[pb.NodeStatusReply], *, only_readable: bool)
             reserve=device.reserve_bytes if device.state == "active" else device.free_bytes,
             disks=_decode_disk_sets(device.disks),
             is_rotating=device.rotating,
+            file_system=identify_file_system(device),
         )
         for reply in replies
         for device in reply.devices

@@ -5,13 +5,14 @@ Each domain shows its health, its used space, the outcome of its loss, and the r
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import natural_sort_key
+from dwd.cluster.decommission.core.facts import Space
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -34,12 +35,20 @@ class Branch:
     health: str
     notes: tuple[str, ...] = ()
     """Administrative states, such as "draining", "maintenance" or "failed over"."""
-    used_bytes: int
-    total_bytes: int
+    spaces: Mapping[object, Space]
+    """The space of each file system, so that one which several devices share counts once."""
     cost: Cost
     verdict: Verdict = field(default_factory=Verdict)
     """The outcome of losing the domain. A device is lost with everything on its disk."""
     children: tuple[Branch, ...] = ()
+
+    @property
+    def used_bytes(self) -> int:
+        return sum(space.total - space.free for space in self.spaces.values())
+
+    @property
+    def total_bytes(self) -> int:
+        return sum(space.total for space in self.spaces.values())
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Branch]]:
         """Yields this branch and then all below it, each with its depth."""
@@ -114,8 +123,7 @@ class _TreeBuilder:
             notes=_list_admin_states(
                 row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms
             ),
-            used_bytes=sum(device.used_bytes for device in devices),
-            total_bytes=sum(device.total_bytes for device in devices),
+            spaces=_merge_spaces(devices),
             cost=self._analysis.compute_margin_after_loss(Goal.NODE, row.node),
             verdict=self.model.judge(Loss(nodes=frozenset({row.node}))),
             children=tuple(devices),
@@ -131,8 +139,7 @@ class _TreeBuilder:
             name=hex_id(row.device),
             health=DOWN if down else alive,
             notes=notes,
-            used_bytes=space.total - space.free if space else 0,
-            total_bytes=space.total if space else 0,
+            spaces={space.file_system or row.device: space} if space else {},
             cost=self._analysis.compute_margin_after_loss(Goal.DEVICE, row.device),
             verdict=self._judge_disk(row.device),
         )
@@ -144,6 +151,10 @@ class _TreeBuilder:
         return self._disk_verdicts[loss]
 
 
+def _merge_spaces(branches: Iterable[Branch]) -> dict[object, Space]:
+    return {file_system: space for branch in branches for file_system, space in branch.spaces.items()}
+
+
 def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost, verdict: Verdict) -> Branch:
     """Builds a parent branch with the notes and health that all its children share. Mixed health gives DEGRADED."""
     healths = {child.health for child in children}
@@ -152,8 +163,7 @@ def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost,
         name=name,
         health=healths.pop() if len(healths) == 1 else DEGRADED,
         notes=tuple(note for first in children[:1] for note in first.notes if all(note in c.notes for c in children)),
-        used_bytes=sum(child.used_bytes for child in children),
-        total_bytes=sum(child.total_bytes for child in children),
+        spaces=_merge_spaces(children),
         cost=cost,
         verdict=verdict,
         children=tuple(children),

@@ -89,6 +89,14 @@ async def test_the_tree_sums_fill_and_health_upwards_and_leaves_out_racks_nobody
 
 
 @virtual
+async def test_tree_counts_a_file_system_once_although_devices_share_it() -> None:
+    picture = site(("a", "b", "c")).picture()
+    shared = {device: replace(space, file_system=("vda", 7)) for device, space in picture.spaces.items()}
+    tree = build_domain_tree(replace(picture, spaces=shared))
+    assert len({(branch.used_bytes, branch.total_bytes) for _, branch in tree.walk()}) == 1
+
+
+@virtual
 async def test_a_goal_is_kept_until_a_node_is_down_and_then_at_risk() -> None:
     at = site()
     assert verdict(at, Goal.ZONE).state is GoalState.KEPT
