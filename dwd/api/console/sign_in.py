@@ -81,7 +81,7 @@ class SignIn:
             row, _ = await directory.issue_operator_token(person)
             return bearer_of(row), row.name
         if self._users is None:
-            hint = "an administrator can let in other users with [console] users"
+            hint = "an administrator can let in other users with `dwctl settings set console.users true`"
             raise PermissionDenied(
                 "sign_on.no_role", f"{person.login} has no operator role", hint=hint, person=person.login
             )
@@ -161,6 +161,6 @@ def _make_bad_credentials_error() -> Unauthenticated:
     """Returns the same error for every cause, so that an attacker learns nothing."""
     hint = (
         "enter the name of a valid token as the user, and its secret as the key. "
-        "An S3 access key works only if the node's dwd.toml has `[console] users = true`"
+        "An S3 access key works only after `dwctl settings set console.users true` and a restart"
     )
     return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

@@ -17,6 +17,7 @@ from dwd.api.console.pages.trends import build_trend_part
 from dwd.api.s3.exchange import Reply
 from dwd.base.numbers import parse_number
 
+ALARMS_SHOWN = 10
 RUNS_LISTED = 20
 MARGIN_SECONDS_MIN = 600
 _NEEDED_BY = re.compile(r"\(needed by b(\d+)(?: to b(\d+))?")
@@ -29,7 +30,10 @@ async def _load_policies(view: View) -> Values:
         view.read("Repositories/ListRepositories"),
         view.read("Jobs/ListJobs", kind="backup.run", limit=ROWS),
     )
+    # A policy repeats the alarms of its repository.
+    alarms = dict.fromkeys(alarm for row in (*policies.policies, *repositories.repositories) for alarm in row.alarms)
     return {
+        "alarms": list(alarms)[:ALARMS_SHOWN],
         "states": {job.job: job.state for job in jobs.jobs},
         "rows": sorted(policies.policies, key=lambda row: (not row.alarms, row.name))[:ROWS],
         "repositories": sorted(repositories.repositories, key=lambda row: (not row.alarms, row.name))[:ROWS],
@@ -41,9 +45,13 @@ async def _load_drills(view: View) -> Values:
     tried = (view.read("Drills/ListDrills", scenario=scenario.name) for scenario in listing.scenarios if scenario.runs)
     runs = {scenario.name: scenario.runs for reply in await asyncio.gather(*tried) for scenario in reply.scenarios}
     newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda pair: -pair[1].began_unix_ms)
+    policies, repositories = await asyncio.gather(
+        view.read("Backups/ListBackupPolicies"), view.read("Repositories/ListRepositories")
+    )
+    in_use = {row.settings.repo for row in policies.policies if row.last_backup}
     return {
         "found": listing,
-        "repositories": [row.name for row in (await view.read("Repositories/ListRepositories")).repositories],
+        "repositories": sorted((row.name for row in repositories.repositories), key=lambda name: name not in in_use),
         "rto": drill_graph(runs, "rto_seconds"),
         "rpo": drill_graph(runs, "rpo_seconds"),
         "runs": newest[:RUNS_LISTED],

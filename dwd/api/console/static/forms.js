@@ -52,7 +52,7 @@
       return answer.go_to;
     }
     if (answer.ok && form.id === "sign-out") return "/ui/sign-in";
-    dwd.toast(answer.message, !answer.ok);
+    if (!answer.secret) dwd.toast(answer.message, !answer.ok); // beside a secret, a toast could cover its Copy button
     if (answer.ok) {
       form.reset();
       delete form.dataset.edited;
