@@ -9,6 +9,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from dwd.api.console.pages.table import all_pages
+from dwd.base.units import format_bytes
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY, stage
 from tests.console.visitor import Visitor, crawl, page_at
@@ -135,6 +136,23 @@ def test_form_on_another_origin_does_nothing(window: Window, three: Cluster) -> 
     wait_live(window.tab)
 
 
+def test_disk_that_nodes_share_counts_once(window: Window, three: Cluster) -> None:
+    tab, size = window.tab, format_bytes(three.dwctl("status").good().json["devices"][0]["total_bytes"])
+    expect(tab.locator(".losses .stat", has_text="If disk")).to_contain_text("Data is lost")
+    expect(tab.locator("#part-capacity")).to_contain_text(f"free of {size}")
+    tab.goto("/ui/topology")
+    expect(tab.locator(".map > header")).to_contain_text(f"of {size} used")
+
+
+def test_s3_key_is_told_how_users_get_in(browser: Browser, window: Window, three: Cluster) -> None:
+    tab = browser.new_context(base_url=window.origin).new_page()
+    tab.goto("/ui")
+    tab.get_by_label("User").fill(three.document["s3"]["access_key"])
+    tab.get_by_label("Key").fill(three.document["s3"]["secret_key"])
+    tab.get_by_role("button", name="Sign in").click()
+    expect(tab.get_by_role("alert")).to_contain_text("dwctl settings set console.users true")
+
+
 def test_console_tells_what_to_do_without_a_quorum(browser: Browser, three: Cluster) -> None:
     three.act("kill", "n2", "n3")
     try:
@@ -174,6 +192,7 @@ class TestWhileNodeIsDead:
     def test_open_page_tells_what_helps_and_what_one_more_loss_costs(self, wounded) -> None:
         window, visitor, _ = wounded
         window.tab.goto("/ui")
+        expect(window.tab.locator(".losses .stat", has_text="If any node")).to_contain_text("Stops, recoverable")
         alert = window.tab.locator(".steps li", has_text=f"Node {VICTIM} is down")
         expect(alert).to_contain_text(f"dwctl why node/{VICTIM}")
         alert.get_by_role("button", name="Acknowledge").click()

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from botocore.exceptions import ClientError
 from playwright.sync_api import expect
 
 from dwctl.dev.layout import free_ports
@@ -155,6 +157,55 @@ def test_refused_form_keeps_its_input(company, name, operator):
     follow(operator, "Filter", "button")
     expect(find(operator, "trash", "link")).to_have_attribute("href", f"/ui/buckets/{name}/trash")
     assert examine(operator, "audit of a bucket") == []
+
+
+def test_doubtful_input_changes_nothing(company, name, operator):
+    company.s3.create_bucket(Bucket=name)
+    company.s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
+    company.s3.put_object(Bucket=name, Key="file", Body=b"text")
+    operator.goto(f"/ui/buckets/{name}/settings")
+    operator.get_by_label("Days").fill("30")
+    find(operator, "Save Object Lock").click()
+    expect_message(operator, "The days need a mode")
+    with pytest.raises(ClientError, match="ObjectLockConfigurationNotFound"):
+        company.s3.get_object_lock_configuration(Bucket=name)
+    operator.goto(f"/ui/buckets/{name}/object?key=file")
+    operator.get_by_label("S3 endpoint").fill("not a url")
+    find(operator, "Create link").click()
+    expect_message(operator, "not a valid S3 endpoint")
+    expect(operator.locator("#secret")).to_be_hidden()
+
+
+def test_long_listing_has_folders_first_a_position_and_a_way_back(company, name, key, user):
+    (s3 := company.client(key)).create_bucket(Bucket=name)
+    for path in (*(f"file-{number:03}" for number in range(100)), "zoo/file"):
+        s3.put_object(Bucket=name, Key=path, Body=b"")
+    user.goto(f"/ui/buckets/{name}")
+    follow(user, "Next page")
+    expect(user.locator("#part-keys")).to_contain_text("101 to 101 of 101")
+    follow(user, "Previous page")
+    expect(user.locator("#part-keys tbody tr").first).to_contain_text("zoo/")
+
+
+def test_damaged_backup_is_marked_and_a_drill_offers_its_repository_first(company, name, operator, tmp_path):
+    company.s3.create_bucket(Bucket=name)
+    company.s3.put_object(Bucket=name, Key="file", Body=os.urandom(100_000))
+    recipient = company.do("backup", "keygen", str(tmp_path / "key"))["recipient"]
+    for repository in ("empty", "vault"):
+        company.do("backup", "repo", "add", repository, str(tmp_path / repository), "--recipient", recipient)
+    company.do("backup", "policy", "set", "nightly", "--repo=vault", f"--bucket={name}")
+    company.do("backup", "run", "nightly")
+    (pack,) = (tmp_path / "vault/packs").iterdir()
+    pack.chmod(0o600)
+    pack.write_bytes(pack.read_bytes()[::-1])
+    assert company.node.dwctl("backup", "verify", "vault", "--depth=content").code != 0
+    operator.goto("/ui/backups")
+    expect(operator.locator(".notice", has_text="verification of vault FAILED")).to_have_count(1)
+    choice = operator.get_by_label("Repository for full-restore")
+    expect(choice.locator("option")).to_have_text(["vault", "empty"])
+    follow(operator, "vault")
+    expect(operator.get_by_role("row").filter(has_text="b1")).to_contain_text("damaged")
+    assert examine(operator, "damaged repository") == []
 
 
 def test_upload_appears_beside_a_selected_row(company, name, key, user, operator, tmp_path):
