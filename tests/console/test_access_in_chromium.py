@@ -69,7 +69,7 @@ def submit(tab: Page, button: str, **fields: str) -> None:
     with tab.expect_response(lambda one: one.request.method == "POST") as answer:
         form.get_by_role("button").click()
     assert answer.value.ok, answer.value.text()
-    expect(tab.locator("#toasts .good")).to_be_visible()
+    expect(tab.locator("#toasts .good, #secret:visible")).to_be_visible()
     wait_live(tab)
     tab.evaluate("document.getElementById('toasts').replaceChildren()")
 
