@@ -35,7 +35,10 @@ def list_tokens(company):
 
 
 def restore_folder(user, page):
-    return user.post(page, action="restore-folder", since="1h").status
+    fields = {"since": "1h"}
+    while (reply := user.post(page, action="restore-folder", **fields)).status == 200 and reply.json["repeat_with"]:
+        fields |= reply.json["repeat_with"]
+    return reply.status
 
 
 def test_user_restores_only_what_they_may_read_and_write(company):
@@ -73,9 +76,12 @@ def test_user_restores_only_what_they_may_read_and_write(company):
     assert ann.get(f"{PAGE}?prefix=both/").status == ann.get("/ui/buckets/payroll/trash").status == 403
     assert [restore(key) for key in ("read", "write", "both-tagged", "both-earlier")] == [403, 404, 404, 404]
     assert [restore(own), restore(own)] == [200, 200]
+    company.s3.delete_object(Bucket="shared", Key=own)
     assert restore_folder(ann, PAGE) == 200
     assert [row["Key"] for row in company.s3.list_objects_v2(Bucket="shared")["Contents"]] == [own]
     assert "selected.1" not in ann.get(PAGE).html
+    (job,) = (row for row in company.do("job", "list", "--all")["jobs"] if row["kind"] == "trash.restore")
+    assert (job["asked_by"], job["result"]) == ("user/ann", "Restored 1 file.")
 
 
 def test_next_user_of_a_name_neither_sees_nor_restores_the_leavers_files(company):

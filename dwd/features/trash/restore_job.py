@@ -2,15 +2,18 @@
 
 Invariant: every selected entry is counted under exactly one outcome, and the job fails if one could not be restored.
 It also fails if the trash may have lost some before, unless it is forced.
+
+The users' console creates its jobs with a plan of its own. Those see only the entries that their user may restore.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, replace
 from functools import partial
 
+from dwd.api.console.user_site.restores import USER, Order, OrderRunner, summarize_for_user
 from dwd.base.errors import AlreadyExists, Conflict
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.json_form import from_json, to_json
@@ -24,6 +27,7 @@ from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.trash.buckets import list_records
 from dwd.objects.attribution import identify_job
 from dwd.objects.context import Context, read_current_bucket
+from dwd.objects.credentials import ControlCredentials
 from dwd.objects.restore_plan import Outcome, iter_pages, list_offers, preview
 from dwd.objects.restore_steps import Result, apply_step, find_loss, run_steps
 from dwd.objects.trash import restore_bucket
@@ -46,14 +50,16 @@ class _Progress(Result):
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
-    return (RestoreKind(context.regions.objects),)
+    objects, meta = context.regions.objects, context.meta
+    credentials = ControlCredentials(meta.view, meta.freshness, context.keyring(), clock=context.clock)
+    return (RestoreKind(objects, partial(OrderRunner, objects, credentials, context.middleware)),)
 
 
-class RestoreKind:
+class RestoreKind(JobKind):
     name = "trash.restore"
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, open_order: Callable[[Order], OrderRunner]) -> None:
+        self._context, self._open_order = context, open_order
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         selection = Selection(self._context.meta, self._context.clock, arguments, allows=_OWN_ARGUMENTS)
@@ -89,8 +95,10 @@ class RestoreKind:
         return (arguments["bucket"], arguments.get("prefix", "")) if parse_flag(arguments, "replace") else None
 
     async def run(self, job: RunningJob) -> None:
-        context, created = self._context, Stamp(int(job.plan.details.removesuffix(_FORCED)))
-        selection = Selection(context.meta, context.clock, job.arguments, allows=_OWN_ARGUMENTS)
+        context, order = self._context, from_json(Order, job.plan.details) if USER in job.arguments else None
+        created = order.created if order else Stamp(int(job.plan.details.removesuffix(_FORCED)))
+        arguments, user = (order.arguments, self._open_order(order)) if order else (job.arguments, None)
+        selection = Selection(context.meta, context.clock, arguments, allows=_OWN_ARGUMENTS)
         progress = (
             from_json(_Progress, job.cursor) if job.cursor else _Progress(through=await selection.read_shard_time(job))
         )
@@ -99,7 +107,7 @@ class RestoreKind:
         await job.report(cursor=to_json(progress), flush=True)
         await context.meta.refresh_view(deadline=self._deadline())
         for deleted in list_records(context.meta.view, selection.bucket):  # also finishes an interrupted return
-            if deleted.created == created and position is None:
+            if deleted.created == created and position is None and not user:
                 await restore_bucket(context, deleted, deadline=self._deadline())
         scope = replace(selection.build_scope(created), through=progress.through)
         writer = identify_job(context.meta, RESTORE_USER, job.id)
@@ -108,9 +116,11 @@ class RestoreKind:
                 bucket = await read_current_bucket(context, selection.bucket, deadline=self._deadline())
                 if bucket.created != created:
                     raise _build_name_error(bucket.name)
-                for key, error in await run_steps(
-                    context, page.steps, partial(apply_step, context, bucket, writer), progress
-                ):
+                run = partial(apply_step, context, bucket, writer)
+                failures = (
+                    user.run_steps(page.steps, progress) if user else run_steps(context, page.steps, run, progress)
+                )
+                for key, error in await failures:
                     hides_keys = enabled_frameworks(context.meta.view.topology(), bucket.name)  # every role reads jobs
                     failure = error.code if hides_keys else f"{error.message} ({key!r})"
                     progress.failure = progress.failure or failure[:FAILURE_CHARACTERS_MAX]
@@ -118,16 +128,13 @@ class RestoreKind:
                 await job.report(done=progress.count(), cursor=to_json(progress))
         if (dropped := job.plan.total - progress.count()) > 0:
             progress.add(Outcome.GONE, dropped)
-        if not progress.count():
+        if not (progress.count() or user):
             raise selection.build_no_match_error([created])
         last_loss = await find_loss(context, scope, progress)
-        job.conclude(_summarize(progress, last_loss, is_forced=job.plan.details.endswith(_FORCED)))
-
-    async def verify(self, job: RunningJob) -> None:
-        """Has nothing to check, because an entry counts as restored only once its shard has committed that."""
-
-    async def cancelled(self, job: RunningJob) -> None:
-        """Has nothing to clean up. What was restored stays."""
+        if user:
+            job.conclude(summarize_for_user(progress, failure=progress.failure, has_gap=bool(last_loss)))
+        else:
+            job.conclude(_summarize(progress, last_loss, is_forced=job.plan.details.endswith(_FORCED)))
 
     def _deadline(self) -> float:
         return self._context.clock.monotonic() + CALL_SECONDS

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import random  # noqa: TID251 - seeded
+from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -11,13 +14,14 @@ import pytest
 import dwd.node.features  # noqa: F401 - registers the settings
 from dwd.api.console.page import Arguments
 from dwd.api.console.rendering import Renderer
+from dwd.api.console.user_site import restores
 from dwd.api.console.user_site import trash as user_trash
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.ids import parse_job_name
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
-from dwd.base.writers import CLUSTER
 from dwd.features.approvals.trash import list_shortened_periods
 from dwd.features.trash import restore_job
 from dwd.features.trash.api import TrashServicer
@@ -26,12 +30,16 @@ from dwd.features.trash.selection import Selection
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.trash.client import Trash
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Interface, Request
 from dwd.objects import restore_plan
+from dwd.objects.authentication import Credential
+from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.bodies import GivenBody
 from dwd.objects.context import version_id
 from dwd.objects.core.headers import DEFAULT
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
-from dwd.objects.restore_steps import apply_step
+from dwd.objects.s3client.core.requests import Keys
 from dwd.pb.admin.v1.trash_pb2 import ListTrashBucketsRequest, ListTrashEntriesRequest
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -82,10 +90,17 @@ class Store(Site):
 @pytest.fixture
 async def store(tmp_path, monkeypatch):
     monkeypatch.setattr(restore_plan, "PAGE_STEPS", 2)
-    async with dr_node(
-        tmp_path, lambda dr: (restore_job.RestoreKind(dr.objects), PurgeKind(dr.meta, dr.clock))
-    ) as node:
+    monkeypatch.setattr(user_trash, "list_keys", AsyncMock())
+    keys, middleware = {}, Middleware()
+    credentials = SimpleNamespace(find=AsyncMock(side_effect=keys.get))
+
+    def build_kinds(dr):
+        open_order = partial(restores.OrderRunner, dr.objects, credentials, middleware)
+        return restore_job.RestoreKind(dr.objects, open_order), PurgeKind(dr.meta, dr.clock)
+
+    async with dr_node(tmp_path, build_kinds) as node:
         store = Store(node)
+        store.keys, store.middleware = keys, middleware
         await store.objects.create_bucket(OWNER, "photos", deadline=soon())
         yield store
 
@@ -209,22 +224,127 @@ async def test_deleted_bucket_returns_with_its_history(store):
     assert await store.read_all() == {"a": b"2"}
 
 
+def sign_in(store, user="ann", access_key="", prefix=""):
+    """Returns the view of a user's request for the trash's page."""
+    caller, context = replace(OWNER, user=user, access_key=access_key or user), store.parts.objects
+    store.keys[caller.access_key] = credential = Credential(caller=caller, secret="", who=f"user/{user}")
+    request = Request(door=Interface.CONSOLE, who=credential.who, headers={"cookie": "the-cookie"})
+    return SimpleNamespace(
+        bucket="photos",
+        arguments={"prefix": prefix},
+        services=SimpleNamespace(
+            node=SimpleNamespace(meta=store.meta, clock=CLOCK, jobs=store.parts.jobs, deadline=store.parts.deadline)
+        ),
+        credential=credential,
+        session=SimpleNamespace(
+            login=SimpleNamespace(keys=Keys(access_key=caller.access_key, secret_key="hidden"))
+        ),
+        incoming=SimpleNamespace(request=request),
+        limit_creation=lambda: None,
+        load_access=lambda: load_bucket_access(context, caller, "photos", deadline=soon()),
+    )
+
+
+async def submit_until_done(view, **fields):
+    """Repeats the form as the browser does, and returns the last message."""
+    while (done := await user_trash._restore_folder(view, Arguments(fields))).repeat_with:
+        fields |= done.repeat_with
+    return done.message
+
+
 async def restore_folder(store, monkeypatch, since, may_read=lambda _: True):
     """Restores the bucket as the console does for a user."""
-    bucket = store.meta.view.bucket("photos")
-    context = store.parts.objects
-    monkeypatch.setattr(user_trash, "list_keys", AsyncMock())
-    monkeypatch.setattr(user_trash, "_may_restore", lambda _, row, __: not row.marker and may_read(row))
-    monkeypatch.setattr(user_trash, "_apply_step", lambda _, __, step: apply_step(context, bucket, CLUSTER, step))
-    view = SimpleNamespace(
-        bucket="photos",
-        arguments={"prefix": ""},
-        services=SimpleNamespace(node=store.feature_context, objects=context),
-        load_access=AsyncMock(return_value=SimpleNamespace(row=bucket)),
-    )
-    form = Arguments(since=since)
-    while more := (await user_trash._restore_folder(view, form)).repeat_with:
-        form.update(more)
+    monkeypatch.setattr(restores, "may_restore", lambda _, row, __: not row.marker and may_read(row))
+    return await submit_until_done(sign_in(store), since=since)
+
+
+@pytest.fixture
+async def held(store, monkeypatch):
+    """Deletes six keys. Users' requests do not wait for their jobs, which write nothing until the event is set."""
+    monkeypatch.setattr(user_trash, "REQUEST_SECONDS", 0.05)
+    for key in "abcdef":
+        await store.write(key, b"1", None)
+    released = asyncio.Event()
+
+    async def wait_for_release(_):
+        await released.wait()
+
+    store.middleware.checks.append(wait_for_release)
+    return released
+
+
+async def start_restore(view):
+    return (await user_trash._restore_folder(view, Arguments())).repeat_with
+
+
+async def test_users_job_ends_without_the_page_and_is_audited_by_key(store, held):
+    store.middleware.observers.append((seen := []).append)
+    job = (await start_restore(sign_in(store)))["job"]
+    held.set()
+    row = await store.node.ended(parse_job_name(job))
+    assert (row.result, row.total, row.asked_by) == ("Restored 6 files.", 6, "user/ann")
+    assert sorted((request.who, request.key) for request in seen) == [("user/ann", key) for key in "abcdef"]
+    assert not any(secret in row.plan.details for secret in (b"the-cookie", b"hidden"))
+    assert await submit_until_done(sign_in(store)) == "This is already restored."
+
+
+@pytest.mark.parametrize("successor", [None, "bob"])
+async def test_users_job_stops_when_the_key_is_no_longer_the_users(store, held, successor):
+    async def revoke(_):
+        store.keys.clear()
+        if successor:
+            sign_in(store, successor, access_key="ann")
+
+    store.middleware.checks.append(revoke)
+    held.set()
+    with pytest.raises(Conflict, match="stopped early"):
+        await submit_until_done(sign_in(store))
+    assert "".join(await store.read_all()) == "ab"
+
+
+async def test_users_job_names_a_refused_file_and_restores_the_others(store, held):
+    async def refuse(request):
+        if request.key == "c":
+            raise PermissionDenied("objects.access_denied", "policy top-secret denies this")
+
+    store.middleware.checks.append(refuse)
+    held.set()
+    with pytest.raises(Conflict, match=r"Restored 5 files. 1 file failed: you do not have permission for this \('c'\)"):
+        await submit_until_done(sign_in(store))
+
+
+async def test_user_has_one_job_which_nobody_else_can_join_or_follow(store, held):
+    started = await start_restore(sign_in(store))
+    assert await start_restore(sign_in(store)) == started
+    for view in (sign_in(store, prefix="a"), sign_in(store, access_key="narrower")):
+        with pytest.raises(Conflict, match="another restore of yours"):
+            await start_restore(view)
+    for view in (sign_in(store, "bob"), sign_in(store, access_key="narrower")):
+        with pytest.raises(NotFound):
+            await submit_until_done(view, **started)
+    with pytest.raises(InvalidArgument):
+        await store.run_job("restore", user="user/ann")
+
+
+async def test_user_waits_while_other_users_jobs_are_at_their_limit(store, held):
+    jobs = [await start_restore(sign_in(store, user, prefix=key)) for user, key in zip("xyz", "abc", strict=True)]
+    assert ["job" in fields for fields in jobs] == [True, True, False]
+    held.set()
+    assert await submit_until_done(sign_in(store, "z", prefix="c"), **jobs[-1]) == "Restored 1 file."
+
+
+async def test_users_job_does_not_bring_a_deleted_bucket_back(store, held, monkeypatch):
+    run = restore_job.RestoreKind.run
+
+    async def delete_bucket_first(kind, job):
+        await store.objects.delete_bucket(OWNER, "photos", deadline=soon())
+        await run(kind, job)
+
+    monkeypatch.setattr(restore_job.RestoreKind, "run", delete_bucket_first)
+    held.set()
+    with pytest.raises(Conflict, match="stopped early"):
+        await submit_until_done(sign_in(store))
+    assert store.meta.view.bucket("photos") is None
 
 
 async def delete_and_evict(store, *, is_same_accident):
@@ -256,27 +376,25 @@ async def test_restore_returns_the_rest_and_fails_if_the_trash_lost_part_of_the_
 
 
 @pytest.mark.parametrize("has_since", [False, True])
-async def test_users_restore_fails_after_its_last_request_if_the_trash_lost_files(store, monkeypatch, has_since):
-    monkeypatch.setattr(user_trash, "REQUEST_SECONDS", -1)
+async def test_users_restore_fails_if_the_trash_lost_files(store, monkeypatch, has_since):
     since = await delete_and_evict(store, is_same_accident=True)
     with pytest.raises(Conflict, match=r"Restored 4 files.*may be missing"):
         await restore_folder(store, monkeypatch, since if has_since else "")
     assert "".join(await store.read_all()) == "cdef"
 
 
-async def test_users_restore_remembers_a_file_that_was_lost_in_an_earlier_request(store, monkeypatch):
-    monkeypatch.setattr(user_trash, "REQUEST_SECONDS", -1)
+async def test_users_restore_remembers_a_file_that_was_lost_on_an_earlier_page(store, monkeypatch):
     monkeypatch.setattr(Trash, "read_reach", AsyncMock(return_value=SimpleNamespace(last_loss=0)))
     for key in "abcdef":
         await store.write(key, b"1", None)
-    run_steps = user_trash.run_steps
+    run_steps = restores.run_steps
 
     async def evict_first(*arguments):
         await Trash(store.meta, CLOCK).purge(DropTrash(bucket="photos", prefix="a"))
         return await run_steps(*arguments)
 
-    monkeypatch.setattr(user_trash, "run_steps", evict_first)
-    with pytest.raises(Conflict, match=r"Restored 5 files.*lost 1 file"):
+    monkeypatch.setattr(restores, "run_steps", evict_first)
+    with pytest.raises(Conflict, match=r"Restored 5 files.*no longer offers you 1 file"):
         await restore_folder(store, monkeypatch, "")
 
 

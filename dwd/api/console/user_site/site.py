@@ -46,7 +46,7 @@ from dwd.net.middleware.request import Effect
 from dwd.runtime.files import Buffer
 
 CREATIONS = Rate(per_second=1 / 60, burst=60)
-"""How fast one user may create keys and links."""
+"""How fast one user may create keys, links and jobs."""
 PAGES = (home.PAGE, *browsing.PAGES, trash.PAGE, links.PAGE, keys.PAGE)
 _Chunks = AsyncGenerator[Buffer | list[Buffer]]
 

@@ -1,73 +1,58 @@
 """A user's page of the deleted and overwritten files in a folder.
 
-Invariants: users see and restore only entries that they may read and write under today's policies, judged with each
-entry's own tags and ACL. The entries of an earlier bucket of the same name are never read. A user who took a
-deleted user's name sees nothing that was removed before, because a policy may grant a folder by that name.
-
-A restore runs in the user's requests and not as a job, so that each file is checked and audited with the session's
-present rights. The browser repeats the request until the folder is done.
+`dwd.api.console.user_site.restores` decides what the user may see. The entries of an earlier bucket of the same name
+are never read. A folder is restored by the job trash.restore, which the browser follows.
 """
 
 from __future__ import annotations
 
-from contextlib import aclosing
 from dataclasses import replace
 from functools import partial
 from urllib.parse import quote, unquote
 
-from dwd.api.console.formats import format_sentence, with_query
+from dwd.api.console.formats import with_query
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Values
-from dwd.api.console.pages.selection import FAILURES_SHOWN, SELECTED_MAX, describe_failure
+from dwd.api.console.pages.selection import SELECTED_MAX
 from dwd.api.console.user_site.browsing import list_keys
-from dwd.api.console.user_site.view import Content, UserPage, UserView, simplify_error
+from dwd.api.console.user_site.restores import (
+    NOT_RESTORED,
+    USER,
+    Order,
+    apply_as_user,
+    describe_request,
+    is_listable,
+    is_offered,
+    may_restore,
+    summarize_for_user,
+)
+from dwd.api.console.user_site.view import Content, UserPage, UserView
+from dwd.base import gates
 from dwd.base.errors import Conflict, NotFound, PermissionDenied
-from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, JobId, job_name, parse_job_name, stamp_from_unix_ms, stamp_ms
 from dwd.base.instants import parse_time
-from dwd.base.numbers import parse_number
-from dwd.base.units import counted
-from dwd.base.versions import NULL_VERSION, Versioning
-from dwd.meta.core.shard.rows import ObjectRow
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import format_instant
+from dwd.base.versions import Versioning
+from dwd.meta.core.control.commands import CreateJob
+from dwd.meta.core.control.job_rows import JobPlan, JobRow, JobState, arguments_of, plan_hash
 from dwd.meta.core.shard.trash.commands import ListTrash, TrashCursor, TrashEntry
 from dwd.meta.trash.client import Trash
-from dwd.net.middleware.request import Effect, Request
-from dwd.objects.access.actions import Action
-from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import BucketAccess
-from dwd.objects.context import version_id
-from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import KEY
-from dwd.objects.iam.generations import predates_user
 from dwd.objects.part_access import may_upload
-from dwd.objects.restore_plan import Outcome, Scope, Step, build_filter, iter_pages, list_offers, preview
-from dwd.objects.restore_steps import Result, apply_step, describe_expiry, find_loss, run_steps
+from dwd.objects.restore_plan import Outcome, Scope, list_offers, preview
+from dwd.objects.restore_steps import Result, run_steps
 from dwd.objects.trash_entries import format_cursor, parse_cursor
 
+JOB_KIND = "trash.restore"
+USERS_JOBS_MAX = 2
+"""How many users' jobs may be unfinished before further users wait. A node must keep room for its own jobs."""
 PAGES_READ_MAX = 50
 """How far one request searches for entries that the user may see."""
-REQUEST_SECONDS, SEARCH_SECONDS = 5.0, 20.0
-"""How long one request restores, and how long it searches for a first file that the user may restore."""
+REQUEST_SECONDS = 5.0
+"""How long one request waits for a job."""
 _LAST_CHARACTER = "\U0010ffff"
-
-
-def _may_restore(access: BucketAccess, row: ObjectRow, removed: Stamp) -> bool:
-    if row.marker or (access.view and predates_user(access.view, access.caller.user, removed)):
-        return False
-    is_plain = row.version == NULL_VERSION and access.row.versioning is not Versioning.ENABLED
-    reading = access.decide(
-        Action.GET_OBJECT, row.key, decode_headers(row.headers), version="" if is_plain else version_id(row)
-    )
-    return reading.allowed and may_upload(access, row.key)
-
-
-def _is_listable(access: BucketAccess, prefix: str, key: str) -> bool:
-    return (
-        "/" not in key[len(prefix) :] or access.decide(Action.LIST_BUCKET, None, said={"s3:prefix": (prefix,)}).allowed
-    )
-
-
-def _is_offered(access: BucketAccess, prefix: str, step: Step) -> bool:
-    return _is_listable(access, prefix, step.row.key) and _may_restore(access, step.row, step.removed)
 
 
 async def _load_trash(view: UserView) -> Content:
@@ -76,7 +61,7 @@ async def _load_trash(view: UserView) -> Content:
     access, trash = await view.load_access(), Trash(node.meta, node.clock)
     entries, cursor = await _list_visible(trash, access, prefix, parse_cursor(after))
     scope = Scope(bucket=view.bucket, created=access.row.created, prefix=prefix)
-    steps, is_whole = await preview(node.meta, node.clock, scope, partial(_is_offered, access, prefix))
+    steps, is_whole = await preview(node.meta, node.clock, scope, partial(is_offered, access, prefix))
     note = ""
     if access.row.versioning is not Versioning.OFF:
         note = "this bucket keeps versions, so deleted files are listed under All versions"
@@ -104,56 +89,93 @@ async def _list_visible(
             each
             for each in page.entries
             if not each.restored
-            and _is_listable(access, prefix, each.object.key)
-            and _may_restore(access, each.object, each.removed)
+            and is_listable(access, prefix, each.object.key)
+            and may_restore(access, each.object, each.removed)
         )
         if len(visible) > SELECTED_MAX:
             return visible[:SELECTED_MAX], visible[SELECTED_MAX - 1].cursor
         if (cursor := page.next) is None:
             break
-        if not _is_listable(access, prefix, cursor.key):
+        if not is_listable(access, prefix, cursor.key):
             cursor = replace(cursor, key=cursor.key[: cursor.key.index("/", len(prefix)) + 1] + _LAST_CHARACTER)
     return visible, cursor
 
 
 async def _restore_folder(view: UserView, form: Arguments) -> Done:
-    """Restores the folder's files from `after` on, for a few seconds. The form carries the counts so far."""
-    prefix, after, node = view.arguments["prefix"], unquote(form["after"]), view.services.node
+    """Starts the folder's job, or reports on the one that the form names."""
+    if form["job"]:
+        return await _follow_job(view, parse_job_name(form["job"]))
+    prefix, node, who = view.arguments["prefix"], view.services.node, view.credential.who
     _ = await list_keys(view, prefix, limit=1)
-    access, began = await view.load_access(), node.clock.monotonic()
+    if node.meta.version(CONTROL_GROUP) < gates.USER_RESTORES:
+        raise Conflict(NOT_RESTORED, "the store is being upgraded", hint="restore single files until that has ended")
     since_ms = parse_time(form["since"], node.clock.unix_ms(), code="trash.arguments") if form["since"] else 0
+    access, since = await view.load_access(), format_instant(since_ms) if since_ms else ""
     scope = Scope(bucket=view.bucket, created=access.row.created, prefix=prefix, since=stamp_from_unix_ms(since_ms))
-    accepts = build_filter(partial(_is_offered, access, prefix))
-    result, last = _decode_result(form), ""
-    async with aclosing(iter_pages(node.meta, node.clock, scope, after)) as pages:
-        async for page in pages:
-            steps = list(filter(accepts, page.steps))
-            if failures := await run_steps(view.services.objects, steps, partial(_apply_step, view, access), result):
-                shown = (describe_failure(key, simplify_error(error)) for key, error in failures[:FAILURES_SHOWN])
-                message = f"restored {counted(result.count(Outcome.RESTORED), 'file')}. Failed: {'; '.join(shown)}"
-                raise Conflict("console.not_restored", message, hint="the others are still listed")
-            # The browser may learn only keys that the user can see.
-            last = next((step.row.key for step in reversed(steps) if step.row.key <= page.after), last)
-            if not page.is_last and node.clock.monotonic() - began > (REQUEST_SECONDS if last else SEARCH_SECONDS):
-                if not last:
-                    raise Conflict("console.not_restored", "this folder is too large", hint="restore its subfolders")
-                restored = result.count(Outcome.RESTORED)
-                more = {"after": quote(last), **_encode_result(result)}
-                return Done(message=f"Restored {counted(restored, 'file', commas=True)} so far.", repeat_with=more)
-    return _conclude(result, has_gap=await find_loss(view.services.objects, scope, result) is not None)
-
-
-def _encode_result(result: Result) -> dict[str, str]:
-    counts = {outcome.name.lower(): str(result.count(outcome)) for outcome in Outcome}
-    return counts | {"expiring": str(result.expiring), "first_removed_ms": str(result.first_removed_ms)}
-
-
-def _decode_result(form: Arguments) -> Result:
-    return Result(
-        counts={outcome.name: parse_number(form[outcome.name.lower()]) or 0 for outcome in Outcome},
-        expiring=parse_number(form["expiring"]) or 0,
-        first_removed_ms=parse_number(form["first_removed_ms"]) or 0,
+    steps, is_whole = await preview(node.meta, node.clock, scope, partial(is_offered, access, prefix))
+    if is_whole and not steps:
+        return Done(message=summarize_for_user(Result()))
+    others = [row for row in node.jobs.live() if _is_users_job(row) and row.asked_by != who]
+    if len(others) >= USERS_JOBS_MAX:
+        _ = await _await_job(view, others[0].job)
+        return Done(message="Waiting for the restores of other users.", repeat_with={"since": since})
+    view.limit_creation()
+    order = Order(
+        arguments={
+            name: text for name, text in (("bucket", view.bucket), ("prefix", prefix), ("since", since)) if text
+        },
+        created=scope.created,
+        access_key=view.session.login.keys.access_key,
+        session_token=view.session.login.keys.session_token,
+        facts=access.caller.facts,
+        request=replace(describe_request(view.incoming.request, view.bucket, prefix), headers={}, query={}),
     )
+    plan = JobPlan(
+        steps=("restore",),
+        lines=(f"restore the files of a folder in bucket {view.bucket} that {who} may read and write",),
+        total=len(steps) if is_whole else 0,
+        unit="entries",
+        details=to_json(order),
+    )
+    arguments = arguments_of({USER: who})
+    command = CreateJob(
+        kind=JOB_KIND, arguments=arguments, plan=plan, plan_hash=plan_hash(JOB_KIND, arguments, plan), asked_by=who
+    )
+    receipt = await node.meta.control(command, deadline=node.deadline())
+    running = _find_own_order(view, await node.jobs.get(receipt.job_id, deadline=node.deadline()))
+    if running is None or running.arguments != order.arguments:
+        raise Conflict(NOT_RESTORED, "another restore of yours is still running", hint="try again when it has ended")
+    return await _follow_job(view, receipt.job_id)
+
+
+async def _follow_job(view: UserView, job: JobId) -> Done:
+    node = view.services.node
+    if _find_own_order(view, await node.jobs.get(job, deadline=node.deadline())) is None:
+        raise NotFound("job.not_found", f"job {job_name(job)} not found")
+    row = await _await_job(view, job)
+    if not row.is_finished:
+        share = f"{row.done:,} of {row.total:,}" if row.total else f"{row.done:,}"
+        return Done(message=f"Restoring: {share} done. You may leave this page.", repeat_with={"job": job_name(job)})
+    if row.state is JobState.DONE:
+        return Done(message=row.result)
+    if row.error_code == NOT_RESTORED:
+        raise Conflict(NOT_RESTORED, row.error)
+    raise Conflict(NOT_RESTORED, f"job {job_name(job)} has stopped early", hint="try again, or ask an administrator")
+
+
+async def _await_job(view: UserView, job: JobId) -> JobRow:
+    node = view.services.node
+    return [row async for row in node.jobs.watch(job, deadline=node.deadline(REQUEST_SECONDS))][-1]
+
+
+def _is_users_job(row: JobRow) -> bool:
+    return row.kind == JOB_KIND and row.arguments == arguments_of({USER: row.asked_by})
+
+
+def _find_own_order(view: UserView, row: JobRow) -> Order | None:
+    """Returns the job's order if this session's credentials have given it. The user's other keys may see more."""
+    order = from_json(Order, row.plan.details) if _is_users_job(row) and row.asked_by == view.credential.who else None
+    return order if order and order.access_key == view.session.login.keys.access_key else None
 
 
 async def _restore_file(view: UserView, form: Arguments, *, replaces: bool) -> Done:
@@ -162,7 +184,7 @@ async def _restore_file(view: UserView, form: Arguments, *, replaces: bool) -> D
     KEY.check(target.key)
     access, node, result = await view.load_access(), view.services.node, Result()
     if not may_upload(access, target.key):
-        with view.middleware.record_denials(_describe_request(view, target.key)):
+        with view.middleware.record_denials(describe_request(view.incoming.request, view.bucket, target.key)):
             raise PermissionDenied("objects.access_denied", "restoring a file needs s3:PutObject")
     scope = Scope(
         bucket=view.bucket,
@@ -172,45 +194,15 @@ async def _restore_file(view: UserView, form: Arguments, *, replaces: bool) -> D
         entry=target.entry,
         replaces=replaces,
     )
-    steps, _ = await preview(node.meta, node.clock, scope, lambda step: _may_restore(access, step.row, step.removed))
-    for _, error in await run_steps(view.services.objects, steps, partial(_apply_step, view, access), result):
+    steps, _ = await preview(node.meta, node.clock, scope, lambda step: may_restore(access, step.row, step.removed))
+    run = partial(apply_as_user, view.services.objects, view.middleware, view.incoming.request, access)
+    for _, error in await run_steps(view.services.objects, steps, run, result):
         raise error
     if result.count(Outcome.KEY_EXISTS, Outcome.SUPERSEDED):
-        raise Conflict("console.not_restored", "a file of this name exists", hint="delete that file first")
+        raise Conflict(NOT_RESTORED, "a file of this name exists", hint="delete that file first")
     if not steps:
         raise NotFound("console.not_in_trash", "the file is no longer in the trash", hint="reload the page")
-    return _conclude(result)
-
-
-def _describe_request(view: UserView, key: str) -> Request:
-    request = view.incoming.request.create_sibling("RestoreFromTrash", Effect.WRITE)
-    request.bucket, request.key = view.bucket, key
-    return request
-
-
-async def _apply_step(view: UserView, access: BucketAccess, step: Step) -> Outcome:
-    async with view.middleware.wrap_request(_describe_request(view, step.row.key)):
-        return await apply_step(view.services.objects, access.row, identify_writer(view.caller), step)
-
-
-def _conclude(result: Result, *, has_gap: bool = False) -> Done:
-    """Words the result. Raises Conflict if a file has left the trash meanwhile, or may have left it before."""
-    restored, kept = result.count(Outcome.RESTORED), result.count(Outcome.KEY_EXISTS)
-    parts = [f"restored {counted(restored, 'file', commas=True)}"] if restored else []
-    if versions := result.count(Outcome.NONCURRENT):
-        parts.append(f"restored {counted(versions, 'earlier version', commas=True)}, see All versions")
-    parts = parts or ["this is already restored" if result.count(Outcome.RESTORED_BEFORE) else "nothing was restored"]
-    if kept:
-        parts.append(f"kept {counted(kept, 'existing file', commas=True)}")
-    if result.expiring:
-        parts.append(describe_expiry(result.expiring))
-    message = " ".join(map(format_sentence, parts))
-    if gone := result.count(Outcome.GONE):
-        raise Conflict("console.not_restored", f"{message} The trash has lost {counted(gone, 'file')} meanwhile")
-    if has_gap:
-        message += " The trash has lost files of this bucket from that time, so some may be missing"
-        raise Conflict("console.not_restored", message, hint="check the folder, and ask an operator about a backup")
-    return Done(message=message)
+    return Done(message=summarize_for_user(result))
 
 
 def _encode_token(entry: TrashEntry) -> str:

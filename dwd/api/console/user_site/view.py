@@ -61,9 +61,9 @@ class UserView:
         return await load_bucket_access(self.services.objects, self.caller, self.bucket, deadline=deadline)
 
     def limit_creation(self) -> None:
-        """Raises Busy if the user creates keys or links too fast. Each is a write to the control Raft group."""
+        """Raises Busy if the user creates keys, links or jobs too fast. Each is a write to the control Raft group."""
         if self.creations.take(self.credential.who, self.services.node.clock.monotonic()):
-            raise Busy("console.attempts", "you have created too many keys and links", hint="wait a minute")
+            raise Busy("console.attempts", "you have created too many keys, links or restores", hint="wait a minute")
 
 
 @frozen
