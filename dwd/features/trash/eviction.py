@@ -12,11 +12,11 @@ import structlog
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
-from dwd.base.units import HOUR_SECONDS
+from dwd.base.units import DAY_MS, HOUR_SECONDS
 from dwd.features.context import FeatureContext
 from dwd.features.trash.core.fairness import BucketId, Claim, choose_claim
 from dwd.features.trash.core.reach import Reach
-from dwd.features.trash.signals import EVICTED
+from dwd.features.trash.signals import EVICTED, THINNED
 from dwd.features.trash.survey import Place, get_survey
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
@@ -58,6 +58,7 @@ class Evictor:
         self._doubts: dict[Place, _Doubt] = {}
         self._reaches: dict[str, Reach] = {}
         """The buckets that gave way, the latest last."""
+        self._day, self._thinned_today = 0, set[str]()
 
     def read_reach_lost(self) -> Reading:
         now = self._clock.monotonic()
@@ -130,6 +131,19 @@ class Evictor:
                 lost[place] = doubt.block_weight
                 await self._report(before, max(1, before.entries - (after.entries if after else 0)))
         return +lost
+
+    async def report_thinning(self, states: Mapping[tuple[GroupId, str], int]) -> None:
+        """Reports the states that often rewritten keys have lost. It raises no alert: any status file causes that."""
+        if (day := self._clock.unix_ms() // DAY_MS) != self._day:
+            self._day, self._thinned_today = day, set()
+        for (group, bucket), count in states.items():
+            if not self._meta.leads(group):  # every replica drops the same states
+                continue
+            THINNED.add(count, bucket=bucket)
+            if bucket not in self._thinned_today:
+                with suppress(DwError):  # the next drop tries again
+                    await report_eviction(self._meta, self._clock, bucket, "keys are rewritten often", is_routine=True)
+                    self._thinned_today.add(bucket)
 
     def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
         view, places = self._meta.view, defaultdict[BucketId, list[Place]](list)

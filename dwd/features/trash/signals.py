@@ -27,6 +27,13 @@ EVICTED = counter(
     labels=("bucket",),
     needed_by=Audience.PLANNERS,
 )
+THINNED = counter(
+    "dwd.trash.thinned",
+    "Intermediate states of often rewritten keys that were dropped from the trash early; counted by the shard's leader",
+    "{entry}",
+    labels=("bucket",),
+    needed_by=Audience.PLANNERS,
+)
 EMPTIED = gauge(
     "dwd.trash.emptied",
     "1 for each bucket that lost most of its objects in the last day; reported by the control group leader",

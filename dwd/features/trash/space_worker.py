@@ -96,6 +96,7 @@ class TrashSpaceWorker:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)
         await self._publish_report(spaces, devices)
+        await self.evictor.report_thinning(self._context.get(Databases).meter.pop_thinned())
         is_tight = self._is_short or any(space.room < TIGHT_BYTES for space in spaces.values())
         pause = TIGHT_SECONDS if is_tight else ROOMY_SECONDS
         self.idle_seconds = pause + SECONDS_PER_BUCKET * len(self._survey.list_totals())

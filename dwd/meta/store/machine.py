@@ -59,6 +59,7 @@ class _Open:
 
     connection: apsw.Connection
     control: ControlCommands | None
+    shard: ShardCommands | None
     engine: Engine
     checkpointer: Checkpointer
 
@@ -187,6 +188,9 @@ class SqliteMachine:
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
+            if (commands := self._open.shard) and (thinned := commands.shard.trash.thinned):
+                self._meter.add_thinned({(self._group, bucket): count for bucket, count in thinned.items()})
+                thinned.clear()
         self._batch.clear()
         self._applying = None
         self._record_changed_buckets(everything=has_new_schema)
@@ -346,10 +350,11 @@ class SqliteMachine:
     def _build_open_state(self, connection: apsw.Connection) -> _Open:
         tx = SqliteTx(connection, self._hasher)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
-        commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
+        shard = None if self._group in {CONTROL_GROUP, AUDIT_GROUP} else ShardCommands(tx)
+        commands = control or shard or AuditCommands(tx)
         engine = Engine(tx, commands, self._record_checkpoint, self._hasher.switch_version, versions=self._versions)
         checkpointer = self._opened.checkpointer if self._opened else Checkpointer(connection, self._wal_bytes_max)
-        return _Open(connection=connection, control=control, engine=engine, checkpointer=checkpointer)
+        return _Open(connection=connection, control=control, shard=shard, engine=engine, checkpointer=checkpointer)
 
     def _apply_all(self, entries: Sequence[Entry]) -> tuple[SnapshotMeta, list[Outcome | None]]:
         index, configuration = self._position.index, self._position.configuration

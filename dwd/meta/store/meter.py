@@ -2,13 +2,15 @@
 
 Background scans are not counted. Commands without a key add bytes and CPU time, but no operation. Migration time is not
 counted, because it is temporary and would cause every migrated shard to split.
+
+It also counts the states that often rewritten keys lose from the trash, which only the applying process sees.
 """
 
 from __future__ import annotations
 
 import math
 import threading
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, get_args
 
@@ -34,6 +36,7 @@ class Meter:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._traffic: defaultdict[GroupId, Traffic] = defaultdict(Traffic)
+        self._thinned = Counter[tuple[GroupId, str]]()
         self._lot = 0
 
     def record_query(self, group: GroupId, query: object, seconds: float) -> None:
@@ -78,6 +81,16 @@ class Meter:
                 taken[group] = self._traffic.pop(group)
                 characters_max -= taken[group].reads.count_key_characters() + taken[group].writes.count_key_characters()
         return taken
+
+    def add_thinned(self, states: Mapping[tuple[GroupId, str], int]) -> None:
+        """Counts the surplus states that were dropped from the trash, by shard and bucket."""
+        with self._lock:
+            self._thinned.update(states)
+
+    def pop_thinned(self) -> dict[tuple[GroupId, str], int]:
+        with self._lock:
+            taken, self._thinned = self._thinned, Counter()
+        return dict(+taken)
 
     def has_more(self) -> bool:
         return bool(self._traffic)

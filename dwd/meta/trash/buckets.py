@@ -127,14 +127,20 @@ def find_owner(view: ControlView, name: str, created: int) -> str:
     return deleted.owner if (deleted := find_record(view, name, created)) else ""
 
 
-async def report_eviction(meta: MetaClient, clock: Clock, bucket: str, reason: str) -> None:
-    """Records in the cluster's history, once a day, that a bucket's trash lost entries early."""
+async def report_eviction(
+    meta: MetaClient, clock: Clock, bucket: str, reason: str, *, is_routine: bool = False
+) -> None:
+    """Records in the cluster's history, once a day, that a bucket's trash lost entries early.
+
+    A routine loss is no warning, and does not use up the day's warning.
+    """
+    name = "trash_thinned" if is_routine else "trash_evicted"
     event = RecordEvent(
-        kind="bucket.trash_evicted",
+        kind=f"bucket.{name}",
         text=f"the trash of bucket {bucket} dropped entries early, because {reason}",
         about=(subjects.bucket(bucket),),
-        severity=Severity.WARNING,
-        key=f"trash_evicted.{clock.unix_ms() // DAY_MS}.{bucket}",
+        severity=Severity.INFO if is_routine else Severity.WARNING,
+        key=f"{name}.{clock.unix_ms() // DAY_MS}.{bucket}",
     )
     await record(meta, event, deadline=clock.monotonic() + CALL_SECONDS)
 

@@ -55,6 +55,7 @@ class ShardReport:
     """A heartbeat reply, with each shard's write traffic since the last one. `leaving` is true after SIGTERM."""
 
     traffic: dict[GroupId, Traffic]
+    thinned: dict[tuple[GroupId, str], int]
     log: NewLines
     has_more: bool
     leaving: bool
@@ -69,9 +70,13 @@ class Reporter:
 
     async def report(self) -> ShardReport:
         exit_if_out_of_memory()
-        traffic = self._meter.pop_counters(KEY_CHARACTERS_MAX)
+        traffic, thinned = self._meter.pop_counters(KEY_CHARACTERS_MAX), self._meter.pop_thinned()
         return ShardReport(
-            traffic=traffic, log=drain_new_lines(), has_more=self._meter.has_more(), leaving=self.leaving
+            traffic=traffic,
+            thinned=thinned,
+            log=drain_new_lines(),
+            has_more=self._meter.has_more(),
+            leaving=self.leaving,
         )
 
 

@@ -163,6 +163,19 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
             yield Site(node, stack)
 
 
+async def test_thinned_states_are_reported_by_bucket_without_an_alert(alerts: Bench, site: Site, monkeypatch) -> None:
+    monkeypatch.setattr("dwd.features.trash.eviction.THINNED", counter := Mock())
+    worker, rewrites = await site.start(), 50
+    for _ in range(rewrites + 1):
+        await site.put(0)
+        await settle(worker)
+    lost = rewrites - len(await site.list_trash())
+    assert sum(call.args[0] for call in counter.add.mock_calls if call.kwargs == {"bucket": "aaa"}) == lost > 0
+    (event,) = site.node.meta.view.events(ListEvents(kinds=("bucket.trash_thinned", "bucket.trash_evicted"))).events
+    assert (event.kind, event.severity.name, "bucket aaa" in event.text) == ("bucket.trash_thinned", "INFO", True)
+    await alerts.is_quiet("TrashShrinking")
+
+
 @proves("TrashShrinking")
 async def test_loss_is_reported_by_bucket(alerts: Bench, site: Site) -> None:
     await site.churn("aaa", 20)
@@ -422,7 +435,9 @@ async def test_entries_that_weigh_nothing_count_with_what_their_bucket_stores(si
 @pytest.mark.parametrize("frees_pages", [True, False])
 async def test_inline_entries_give_way_while_that_frees_pages(site: Site, frees_pages: bool) -> None:
     if not frees_pages:
-        site.databases = Mock(**{"readers.return_value.run_in_transaction.return_value": GIB})
+        site.databases = Mock(
+            meter=site.databases.meter, **{"readers.return_value.run_in_transaction.return_value": GIB}
+        )
     for key in range(150):
         await site.put(key, 15 * KIB)
     await asyncio.gather(*map(site.delete, range(150)))

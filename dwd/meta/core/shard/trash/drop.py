@@ -80,6 +80,7 @@ def thin_crowded_keys(shard: Shard, at: At) -> None:
         rows = shard.tx.rows(_STATES, (bucket, key, shard.trash.created))
         states = sorted(map(_Entry._make, rows), key=attrgetter("removed", "stamp"))
         surplus = thinning.choose_surplus([(state.removed, (state.user, state.access_key)) for state in states])
+        shard.trash.thinned[bucket] += len(surplus)
         for index in surplus:
             _drop_entry(shard, states[index], at)
             if index + 1 not in surplus and schema.records_thinning(shard.tx):

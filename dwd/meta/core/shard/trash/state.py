@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from dwd.meta.core.shard.trash import schema
 from dwd.meta.core.tx import Tx
 
@@ -19,6 +21,8 @@ class TrashState:
         """The creation timestamp of the command's bucket, or 0 if the bucket keeps no trash."""
         self.crowded: list[tuple[str, bytes]] = []
         """The keys whose surplus states are dropped when the command ends."""
+        self.thinned = Counter[str]()
+        """The surplus states that each bucket has lost. They are not stored, but taken after each batch."""
         self._totals: dict[tuple[str, int], tuple[int, int, int, int]] = {}
         self._gaps: dict[str, int] = {}
 
