@@ -191,6 +191,8 @@ class _KeyPlan:
         if not row.marker:
             return self._decide_object(step, entry, is_noncurrent=is_noncurrent)
         is_undone = row.modified >= self._markers_since and not scope.entry
+        if is_null:  # it cannot return, but an old one shows that the key was deleted already
+            self._is_decided |= not is_undone
         if is_null or (not self._is_decided and not has_newer and (is_undone or _is_object(latest))):
             return step._replace(outcome=Outcome.HIDING)
         self._is_decided |= not is_undone

@@ -465,6 +465,19 @@ async def test_object_returns_when_versioning_is_suspended(store):
     assert await store.read_all() == {"a": b"1"}
 
 
+async def test_repeated_deletion_with_suspended_versioning_brings_no_older_version_back(store):
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"1")
+    await store.objects.set_versioning(OWNER, "photos", Versioning.SUSPENDED, deadline=soon())
+    await store.write("a", None)
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    await store.write("a", None)
+    await store.write("b", b"2", None)
+    await store.run_job("restore", since=since)
+    assert await store.read_all() == {"b": b"2"}
+
+
 async def test_earlier_bucket_is_purged_but_never_restored_into_its_successor(store):
     await store.write("a", b"1", None)
     await store.recreate()
