@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
+from urllib.parse import parse_qsl
 
 from dwd.api.console.formats import url
 
 _WORD = r"'?(?P<{}>[\w.:+-]+)'?"
 _PAGES: tuple[tuple[str, str, str], ...] = (
-    ("undo {bucket} --since {since}", "Plan the undo", "jobs/plan?kind=bucket.undo"),
+    ("undo {bucket} --since {since} --deletions", "Plan the undo", "jobs/plan?kind=bucket.undo&deletions=true"),
     ("backup verify {repo} --depth {depth}", "Plan the verification", "jobs/plan?kind=backup.verify"),
     ("backup repo show {name}", "Repository", "backups/repositories"),
     ("(?:backup (?:status|policy list)|drill (?:list|report))", "Backups and drills", "backups"),
@@ -39,7 +40,7 @@ def find_remedies(text: str) -> list[tuple[str, str]]:
     links = []
     for pattern, label, page in _PATTERNS:
         if match := pattern.search(text):
-            (path, _, kind), words = page.partition("?kind="), match.groupdict()
+            (path, _, query), words = page.partition("?"), match.groupdict()
             segments = filter(None, (*path.split("/"), words.pop("name", "")))
-            links.append((label, url(*segments, **{"kind": kind, **words})))
+            links.append((label, url(*segments, **dict(parse_qsl(query)), **words)))
     return links

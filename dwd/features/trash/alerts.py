@@ -18,7 +18,7 @@ EMPTIED = Rule(
     ),
     impact="The objects can be restored only while the trash, old versions or a backup have them.",
     diagnosis="Ask the bucket's owner whether it was intended. The command shows its plan, and asks before it acts.",
-    command="dwctl undo {bucket} --since {since}",
+    command="dwctl undo {bucket} --since {since} --deletions",
     mitigation="If it was not intended, stop the client or disable its key, and confirm the undo.",
     runbook="docs/trash.md#undo-bad-changes",
     group_by=("bucket",),

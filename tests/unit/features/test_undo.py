@@ -18,6 +18,7 @@ from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_w
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.trash import restore_job
 from dwd.features.undo.decisions import Decision, Outcome, Selection
 from dwd.features.undo.job import UndoKind
 from dwd.features.undo.overwriter import Overwriter
@@ -68,7 +69,10 @@ async def no_senders(*_):
 
 @pytest.fixture
 async def plain(tmp_path):
-    async with dr_node(tmp_path / "n", lambda dr: (*backup_kinds(dr), UndoKind(Sources(dr), no_senders))) as node:
+    def build_kinds(dr):
+        return *backup_kinds(dr), UndoKind(Sources(dr), no_senders), restore_job.RestoreKind(dr.objects, None)
+
+    async with dr_node(tmp_path / "n", build_kinds) as node:
         site = Site(node)
         await site.objects.create_bucket(OWNER, "photos", deadline=soon())
         yield site
@@ -942,7 +946,59 @@ async def test_plan_finds_the_last_change_wherever_it_sorts(plain, monkeypatch, 
 async def test_undo_from_before_the_upload_says_why_nothing_returns(plain):
     for body in (b"good", None):
         await write(plain, OWNER, a=body)
-    assert "also created after --since, left in the trash: 1 ('a')" in (await undo(plain, "1h")).result
+    assert (
+        "also created after --since, left in the trash without --deletions: 1 ('a')" in (await undo(plain, "1h")).result
+    )
+
+
+@pytest.mark.parametrize("versioning", list(Versioning))
+@pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(2, 10))])
+async def test_undo_of_deletions_and_restore_return_the_last_contents_and_keep_uploads(plain, versioning, seed):
+    rng, present, deleted = random.Random(seed), {}, {}
+
+    async def change(count):
+        for _ in range(count):
+            key = f"k{rng.randrange(12)}"
+            body = None if rng.random() < 0.5 else rng.randbytes(8)
+            await write(plain, rng.choice((THIEF, OTHER)), **{key: body})
+            if body:
+                present[key] = body
+            elif key in present:
+                deleted[key] = present.pop(key)
+
+    for state in () if versioning is Versioning.OFF else (Versioning.ENABLED, versioning):
+        await plain.objects.set_versioning(OWNER, "photos", state, deadline=soon())
+        await change(8)
+    await change(8)
+    since = await now()
+    deleted.clear()
+    for way in rng.sample(("undo", "undo", "restore", "restore"), 4):
+        await change(30)
+        if way == "undo":
+            await undo(plain, since, deletions="true")
+        else:
+            assert not (await plain.node.run("trash.restore", bucket="photos", since=since)).error
+        present |= deleted | present
+        assert await read_all(plain) == present
+        await undo(plain, since, deletions="true", check="true")
+        assert (await undo(plain, since, deletions="true")).result.startswith("nothing is left")
+
+
+async def test_undo_of_deletions_keeps_edits_of_tags(plain):
+    await write(plain, OWNER, a=b"1")
+    since = await now()
+    await edit(plain, THIEF, "a", tags={"state": "checked"})
+    await undo(plain, since, deletions="true", check="true")
+    await undo(plain, since, check="true", fails=INCOMPLETE)
+
+
+async def test_undo_of_deletions_fails_if_only_an_older_content_is_left(plain):
+    since = await now()
+    for body in (b"old", b"new"):
+        await write(plain, OWNER, a=body)
+    await turn_trash_off(plain)
+    await write(plain, OWNER, a=None)
+    await undo(plain, since, deletions="true", fails=INCOMPLETE)
 
 
 @pytest.mark.slow
