@@ -1,15 +1,18 @@
 """Seeded stores on small real disks, in which one owner churns and a neighbour takes space.
 
-`status` must be right about free space, no useless entry may go, and a quiet owner must get everything back.
+`status` must be right about free space, no useless entry may go, and a quiet owner must keep its entries. The undo of
+each alert must return everything, or fail if the trash has given way.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import random  # noqa: TID251 - seeded
 import shlex
 import shutil
 import subprocess
+import zlib
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -49,6 +52,8 @@ class Site:
         self.ask("wait", "cluster=healthy", "layout=ready", "--timeout", "120s")
         self.capacity = until("the capacity is known", lambda: self.ask("status")["usable_capacity"])["free_bytes"]
         self.pool = stack.enter_context(ThreadPoolExecutor(10))
+        self.emptied: dict[str, dict[str, int]] = {}
+        """The checksums of what each bucket held just before it was emptied."""
 
     def ask(self, *arguments: str) -> Any:
         return self.cluster.dwctl(*arguments).exits(0, *([1, 3] if arguments == ("status",) else [])).json
@@ -107,8 +112,24 @@ def rename(s3: Any, bucket: str, key: str) -> str:
     return f"{key}.new"
 
 
-def have_accident(site: Site, s3: Any) -> dict[str, bytes]:
-    """Fills and empties the bucket of a quiet owner. Returns what it held."""
+def read_checksums(site: Site, s3: Any, bucket: str) -> dict[str, int]:
+    keys = [row["Key"] for row in s3.list_objects_v2(Bucket=bucket).get("Contents", ())]
+    bodies = site.pool.map(lambda key: s3.get_object(Bucket=bucket, Key=key)["Body"].read(), keys)
+    return dict(zip(keys, map(zlib.crc32, bodies), strict=True))
+
+
+def empty_bucket(site: Site, s3: Any, bucket: str) -> None:
+    """Deletes all objects, in one request or in many, once they have been counted."""
+    site.emptied[bucket] = files = read_checksums(site, s3, bucket)
+    site.wait_for_rounds("trash.emptied")
+    if site.rng.random() < 0.5:
+        assert not s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in files]}).get("Errors")
+    else:
+        list(site.pool.map(lambda key: s3.delete_object(Bucket=bucket, Key=key), files))
+
+
+def have_accident(site: Site, s3: Any) -> None:
+    """Fills and empties the bucket of a quiet owner."""
     site.create_bucket("quiet", "quiet")
     is_versioned = site.rng.random() < 0.5
     if is_versioned:
@@ -118,17 +139,9 @@ def have_accident(site: Site, s3: Any) -> dict[str, bytes]:
     if is_versioned:  # a marker keeps nothing in the trash
         version = s3.put_object(Bucket="quiet", Key="draft", Body=site.rng.randbytes(100 * KIB))["VersionId"]
         s3.delete_object(Bucket="quiet", Key="draft", VersionId=version)
-    site.wait_for_rounds("trash.emptied")
-    list(site.pool.map(lambda key: s3.delete_object(Bucket="quiet", Key=key), files))
+    empty_bucket(site, s3, "quiet")
     if not is_versioned:
         s3.delete_bucket(Bucket="quiet")
-    return files
-
-
-def empty_bucket(s3: Any, bucket: str) -> None:
-    keys = [{"Key": row["Key"]} for row in s3.list_objects_v2(Bucket=bucket).get("Contents", ())]
-    if keys:
-        assert not s3.delete_objects(Bucket=bucket, Delete={"Objects": keys}).get("Errors")
 
 
 def squeeze_metadata(site: Site, s3: Any, path: Path) -> int:
@@ -136,7 +149,7 @@ def squeeze_metadata(site: Site, s3: Any, path: Path) -> int:
     site.create_bucket("notes", "writer")
     bodies = {str(number): site.rng.randbytes(NOTE_BYTES) for number in range(NOTE_FILES)}
     list(site.pool.map(lambda note: put(s3, "notes", *note), bodies.items()))
-    empty_bucket(s3, "notes")
+    empty_bucket(site, s3, "notes")
     with (path / "neighbour").open("wb") as file:
 
         def has_given_way() -> bool:
@@ -161,7 +174,8 @@ def leave_useless_entries(site: Site, s3: Any) -> None:
 
 
 def churn(site: Site, s3: Any, bucket: str, target_bytes: float) -> None:
-    """Writes, copies, renames and deletes, and keeps a few files."""
+    """Writes, copies, renames and deletes, and keeps a few files besides some that it never touches."""
+    list(site.pool.map(lambda number: put(s3, bucket, str(number), b"stays"), range(RESIDENT_FILES)))
     rng, written = site.rng, 0
     while written < target_bytes:
         is_small, prefix = rng.random() < 0.2, rng.randbytes(4).hex()
@@ -184,6 +198,32 @@ def take_space(site: Site, path: Path, size: int) -> None:
         os.posix_fallocate(file.fileno(), 0, size)
     site.wait_for_rounds("trash.space")
     (path / "neighbour").unlink()
+
+
+def undo_each_alert(site: Site, s3: Any) -> set[str]:
+    """Runs the command of every BucketEmptied. Returns the buckets whose undo failed, as it must if a file is lost."""
+
+    def list_commands() -> dict[str, list[str]] | None:
+        commands = {
+            words[2]: words[1:] for row in site.list_alerts("BucketEmptied") if (words := shlex.split(row["command"]))
+        }
+        return commands if commands.keys() >= site.emptied.keys() else None
+
+    commands, failed = until("each accident is reported", list_commands), set()
+    assert commands.keys() == site.emptied.keys()
+    for bucket, command in commands.items():
+        result = site.cluster.dwctl(*command, "--yes")
+        wanted, returned = site.emptied[bucket], read_checksums(site, s3, bucket)
+        lost = {key for key in wanted if returned.get(key) != wanted[key]}
+        print(f"{command}: {len(lost)} of {len(wanted)} files are lost; exit {result.code}")  # noqa: T201
+        entries = map(json.loads, site.cluster.dwctl("trash", "list", bucket).good().out.splitlines())
+        assert not lost & {entry["key"] for entry in entries}, "the trash had these"
+        if lost or result.code:
+            assert result.code, f"the undo hides that {lost} are lost"
+            assert "the undo is incomplete" in result.out + result.err
+            assert lost, "the undo failed although everything is back"
+            failed.add(bucket)
+    return failed
 
 
 def check_free_space(site: Site, s3: Any, churners: list[str]) -> None:
@@ -214,7 +254,7 @@ def test_trash_gives_way_fairly_and_only_where_it_helps(
     site = Site(tmp_path / "cluster", stack, nodes, seed)
     rng, s3, victim = site.rng, site.connect(), site.rng.choice(site.cluster.names)
     leave_useless_entries(site, s3)
-    files = have_accident(site, s3)
+    have_accident(site, s3)
     kept = site.count_entries()
     kept["notes"] = squeeze_metadata(site, s3, site.cluster.data(victim))
     assert kept["notes"] > NOTE_FILES / 4, "far more rows were dropped than was needed"
@@ -222,11 +262,10 @@ def test_trash_gives_way_fairly_and_only_where_it_helps(
     buckets, device = [f"busy{number}" for number in range(rng.randint(1, 2))], site.cluster.device(victim)
     site.create_bucket("scratch", "ann")
     churn(site, s3, "scratch", 0.3 * site.capacity)
-    empty_bucket(s3, "scratch")
+    empty_bucket(site, s3, "scratch")
     s3.delete_bucket(Bucket="scratch")
     for bucket in buckets:
         site.create_bucket(bucket, rng.choice(("ann", "bob")), *rng.choice(((), ("--compression", "zstd"))))
-        list(site.pool.map(lambda number, name=bucket: put(s3, name, str(number), b"stays"), range(RESIDENT_FILES)))
         churn(site, s3, bucket, 0.8 * site.capacity / len(buckets))
     take_space(site, device, int(rng.uniform(0.1, 0.5) * shutil.disk_usage(device).free) + 1)
     entries = site.count_entries()
@@ -237,12 +276,8 @@ def test_trash_gives_way_fairly_and_only_where_it_helps(
     churners = [*buckets, "scratch"]
     alerts = until("the loss is reported", lambda: site.list_alerts("TrashShrinking"))
     assert all(any(name in alert["summary"] for name in (*churners, "notes")) for alert in alerts)
-    (alert,) = until(
-        "the accident is reported",
-        lambda: [row for row in site.list_alerts("BucketEmptied") if "quiet" in row["command"]],
-    )
-    site.cluster.dwctl(*shlex.split(alert["command"])[1:], "--yes").good()
-    assert {key: s3.get_object(Bucket="quiet", Key=key)["Body"].read() for key in files} == files
+    empty_bucket(site, s3, buckets[0])
+    assert "quiet" not in undo_each_alert(site, s3)
 
     check_free_space(site, s3, churners)
     assert site.count_entries()["moved"] == kept["moved"]
