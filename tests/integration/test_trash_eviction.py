@@ -221,7 +221,9 @@ def undo_each_alert(site: Site, s3: Any) -> set[str]:
         if lost or result.code:
             assert result.code, f"the undo hides that {lost} are lost"
             assert "the undo is incomplete" in result.out + result.err
-            assert lost, "the undo failed although everything is back"
+            # The alert may also count earlier deletions, which the trash has dropped.
+            events = site.cluster.dwctl("events", "--kind", "bucket.trash_evicted").good().out
+            assert f"bucket {bucket} dropped" in events, "the undo failed although the trash had everything"
             failed.add(bucket)
     return failed
 
