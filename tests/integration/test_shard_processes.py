@@ -54,3 +54,26 @@ def test_each_write_takes_effect_once_while_processes_are_replaced(tmp_path: Pat
         assert {row["Key"] for page in pages for row in page["Contents"]} == {key for keys in writes for key in keys}
     finally:
         cluster.down()
+
+
+def test_states_that_a_shard_process_thins_are_reported(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 1)
+    cluster.env |= {"DWD_GATEWAY_WORKERS": "1"}
+    try:
+        s3 = Anywhere(cluster.up()).call(lambda client: client)
+        s3.create_bucket(Bucket="bkt")
+        daemon = cluster.document["nodes"][0]["pid"]
+        with ThreadPoolExecutor(WRITERS) as pool:
+
+            def write(keys: list[str]) -> bool:
+                return all(pool.map(lambda key: s3.put_object(Bucket="bkt", Key=key, Body=b"x"), keys))
+
+            def write_new_keys() -> int:
+                write([os.urandom(8).hex() for _ in range(200)])
+                return find_applying_process(daemon)
+
+            until("a process applies entries", write_new_keys)
+            write(["status"] * 100)
+        until("it is reported", lambda: "bucket.trash_thinned" in cluster.dwctl("events").good().out)
+    finally:
+        cluster.down()

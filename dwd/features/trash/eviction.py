@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 
 import structlog
@@ -132,11 +132,11 @@ class Evictor:
                 await self._report(before, max(1, before.entries - (after.entries if after else 0)))
         return +lost
 
-    async def report_thinning(self, states: Mapping[tuple[GroupId, str], int]) -> None:
+    async def report_thinning(self, states: Iterable[tuple[GroupId, str, int]]) -> None:
         """Reports the states that often rewritten keys have lost. It raises no alert: any status file causes that."""
         if (day := self._clock.unix_ms() // DAY_MS) != self._day:
             self._day, self._thinned_today = day, set()
-        for (group, bucket), count in states.items():
+        for group, bucket, count in states:
             if not self._meta.leads(group):  # every replica drops the same states
                 continue
             THINNED.add(count, bucket=bucket)

@@ -189,7 +189,7 @@ class SqliteMachine:
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
             if (commands := self._open.shard) and (thinned := commands.shard.trash.thinned):
-                self._meter.add_thinned({(self._group, bucket): count for bucket, count in thinned.items()})
+                self._meter.add_thinned((self._group, bucket, count) for bucket, count in thinned.items())
                 thinned.clear()
         self._batch.clear()
         self._applying = None

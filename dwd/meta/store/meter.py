@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, get_args
 
 from dwd.base.ids import GroupId
@@ -82,15 +82,16 @@ class Meter:
                 characters_max -= taken[group].reads.count_key_characters() + taken[group].writes.count_key_characters()
         return taken
 
-    def add_thinned(self, states: Mapping[tuple[GroupId, str], int]) -> None:
+    def add_thinned(self, states: Iterable[tuple[GroupId, str, int]]) -> None:
         """Counts the surplus states that were dropped from the trash, by shard and bucket."""
         with self._lock:
-            self._thinned.update(states)
+            for group, bucket, count in states:
+                self._thinned[group, bucket] += count
 
-    def pop_thinned(self) -> dict[tuple[GroupId, str], int]:
+    def pop_thinned(self) -> list[tuple[GroupId, str, int]]:
         with self._lock:
             taken, self._thinned = self._thinned, Counter()
-        return dict(+taken)
+        return [(group, bucket, count) for (group, bucket), count in taken.items() if count]
 
     def has_more(self) -> bool:
         return bool(self._traffic)

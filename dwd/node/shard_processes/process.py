@@ -55,7 +55,7 @@ class ShardReport:
     """A heartbeat reply, with each shard's write traffic since the last one. `leaving` is true after SIGTERM."""
 
     traffic: dict[GroupId, Traffic]
-    thinned: dict[tuple[GroupId, str], int]
+    thinned: list[tuple[GroupId, str, int]]
     log: NewLines
     has_more: bool
     leaving: bool
