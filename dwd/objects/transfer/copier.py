@@ -29,9 +29,9 @@ from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
 from dwd.objects.transfer.core.comparison import build_copy_headers
+from dwd.objects.transfer.core.marks import Marking, add_mark
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
-from dwd.objects.transfer.core.target_history import add_mark
 from dwd.objects.transfer.lookup import confirm_tags
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
@@ -80,8 +80,8 @@ class Copier:
     The version's metadata and Object Lock settings are then preserved. If an object is encrypted, the copier sets the
     `kms` field of its headers, which tells the target to encrypt the copy.
 
-    With `marks`, each copy gets the mark by which a mirror recognizes its own writes. Without `needs_tags`, copies get
-    no tags.
+    `marking` says whether each copy gets the mark by which a mirror recognizes its own writes. Without `needs_tags`,
+    copies get no tags.
     """
 
     def __init__(
@@ -92,12 +92,12 @@ class Copier:
         passing: Callable[[int], Awaitable[None]],
         uploads: dict[str, OpenUpload],
         version: str = "",
-        marks: bool = False,
+        marking: Marking = Marking.NONE,
         needs_tags: bool = True,
     ) -> None:
         self._needs_tags = needs_tags
         self._version = version
-        self._marks = marks
+        self._marking = marking
         self._source = source
         self._target = target
         self._passing = passing
@@ -137,10 +137,9 @@ class Copier:
         headers = info.headers
         if not self._version:
             headers = build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
-        if self._marks:
-            headers = add_mark(headers, listed)
         tags = headers.tags if self._needs_tags else {}
-        return replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
+        headers = replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
+        return add_mark(headers, listed, self._marking)
 
     async def copy_tags(self, copy: RemoteObject, tags: Mapping[str, str]) -> None:
         """Sets the tags of an existing copy. Raises Conflict remote.changed if it was replaced since its lookup."""

@@ -26,8 +26,9 @@ from dwd.objects.transfer.core.comparison import (
     is_newer,
     read_source_etag,
 )
-from dwd.objects.transfer.core.differences import NOT_ENCRYPTED, Difference, DifferenceKind
-from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
+from dwd.objects.transfer.core.differences import FOREIGN, NOT_ENCRYPTED, Difference, DifferenceKind
+from dwd.objects.transfer.core.marks import has_new_headers, read_mark
+from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -194,24 +195,54 @@ class ObjectComparison:
         history = self._history if self._history and self._history.needs_lookup(target) else None
         mismatch, foreign = replace(suspected, target=target), history and history.judge_write(source, target)
         if source is None:
-            return replace(mismatch, kind=foreign or mismatch.kind)
+            return replace(mismatch, kind=foreign or await self._judge_by_mark(mismatch, target) or mismatch.kind)
         if compare_head(source, target) is SyncAction.SAME:
+            if self._scrutinize(source, target) is not Scrutiny.METADATA:
+                return None
+            target = await self._read_hidden_tags(target)
             if (described := await self._compare_metadata(mismatch, source, target, is_listed=is_listed)) is None:
-                is_adopted = foreign and self._adopts and self._scrutinize(source, target) is Scrutiny.METADATA
-                return mismatch if is_adopted else None
+                return self._adopt(mismatch, target, is_foreign=bool(foreign))
             mismatch = described
-            foreign = None if mismatch.reason == NOT_ENCRYPTED else foreign  # an equal copy loses nobody's write
+        return await self._classify(mismatch, source, target, foreign)
+
+    async def _classify(
+        self, mismatch: Mismatch, source: RemoteObject, target: RemoteObject, foreign: DifferenceKind | None
+    ) -> Mismatch:
+        """Gives a difference between two objects its final kind. `foreign` is the verdict of `judge_write`."""
+        if mismatch.reason == NOT_ENCRYPTED:
+            foreign = None  # an equal copy loses nobody's write
+        elif not foreign and mismatch.kind not in FOREIGN:
+            foreign = await self._judge_by_mark(mismatch, target)
         is_edited = mismatch.tags is not None and target.client_tags_ms > 0
         if not self._replaces_newer and (is_edited or is_newer(target, source)):
             return replace(mismatch, kind=DifferenceKind.NEWER)
         return replace(mismatch, kind=await self._allow_for_import(foreign, mismatch, target)) if foreign else mismatch
 
+    async def _judge_by_mark(self, mismatch: Mismatch, copy: RemoteObject) -> DifferenceKind | None:
+        if self._history is None or read_mark(copy) is None:
+            return None
+        copy = await self._read_hidden_tags(copy)
+        return self._history.judge_by_mark(mismatch.source, copy, loses_tags=self._compares_tags)
+
+    def _adopt(self, mismatch: Mismatch, copy: RemoteObject, *, is_foreign: bool) -> Mismatch | None:
+        """Returns what the mirror must write to call an equal copy its own, or None."""
+        if not (self._adopts and self._history):
+            return None
+        if is_foreign or has_new_headers(copy):
+            return mismatch
+        is_retagged = self._compares_tags and self._history.has_unknown_tags(copy)
+        return replace(mismatch, tags=copy.headers.tags) if is_retagged else None
+
+    async def _read_hidden_tags(self, copy: RemoteObject) -> RemoteObject:
+        if not (self._compares_tags and copy.may_hide_tags):
+            return copy
+        tags = await confirm_tags(self._target, copy, {})
+        return replace(copy, headers=replace(copy.headers, tags=tags), may_hide_tags=False)
+
     async def _compare_metadata(
         self, mismatch: Mismatch, source: RemoteObject, copy: RemoteObject, *, is_listed: bool
     ) -> Mismatch | None:
-        """Compares two objects with equal contents. Returns None if they agree as far as their scrutiny goes."""
-        if self._scrutinize(source, copy) is not Scrutiny.METADATA:
-            return None
+        """Compares two objects with equal contents. Returns None if their headers, tags and encryption agree."""
         original = await self._source.find(source.key) if is_listed else source
         if original is None or (original.size and original.etag != source.etag):
             return replace(mismatch, reason="it has changed since it was listed")

@@ -24,8 +24,10 @@ from dwd.objects.transfer.bucket_pair import BucketOpener
 from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed
 from dwd.objects.transfer.core.backlog import Backlog, Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
+from dwd.objects.transfer.core.marks import Marking
 from dwd.objects.transfer.core.progress import SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.core.target_history import TargetHistory
+from dwd.objects.transfer.differences import Mismatch
 from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirror_sweep import MirrorSweep
@@ -98,11 +100,14 @@ class Follower:
             history = await self._records.accept_target(self._spec, self._job.id, (await self._open_sides())[1])
         return history.as_of(self._status.in_step_ms, outward=self._spec.outward)
 
-    async def announce_copies(self, objects: Sequence[RemoteObject]) -> None:
-        newest_ms = max(entry.modified_unix_ms for entry in objects)
-        await self._records.update_history(
-            self._spec, lambda old: replace(old, copied_until_ms=max(old.copied_until_ms, newest_ms)), self._job.fence
-        )
+    async def announce_copies(self, due: Sequence[Mismatch]) -> None:
+        newest_ms = max((item.source.modified_unix_ms for item in due if item.source), default=0)
+        retagged = [(item.key, item.tags) for item in due if item.tags and self._spec.outward]
+
+        def note_copies(old: TargetHistory) -> TargetHistory:
+            return replace(old.with_retagged(retagged), copied_until_ms=max(old.copied_until_ms, newest_ms))
+
+        await self._records.update_history(self._spec, note_copies, self._job.fence)
 
     def choose_scrutiny(self, source: RemoteObject, target: RemoteObject) -> Scrutiny:
         state = self._state
@@ -304,7 +309,8 @@ class Follower:
 
     async def _create_sweep(self) -> MirrorSweep:
         sides, spec = await self._open_sides(), replace(self._spec, empties=self._may_empty())
-        return MirrorSweep(self._job, sides, self._status.tally, spec, ledger=self, rate=self._rate)
+        marking = Marking.FULL if self._records.marks_all_copies() else Marking.WITHOUT_DIGESTS
+        return MirrorSweep(self._job, sides, self._status.tally, spec, ledger=self, rate=self._rate, marking=marking)
 
     def _may_empty(self) -> bool:
         return self._spec.empties and not self._state.checked_ms

@@ -15,8 +15,9 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.bucket_pair import BucketPair, read_flag
 from dwd.objects.transfer.core.comparison import SyncAction, compare_head
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
+from dwd.objects.transfer.core.marks import Marking, read_mark
 from dwd.objects.transfer.core.progress import decode
-from dwd.objects.transfer.core.target_history import TargetHistory, read_mark
+from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import Mismatch, ObjectComparison
 from dwd.objects.transfer.mirror_records import MirrorRecords
 from dwd.objects.transfer.mirror_spec import MirrorSpec
@@ -54,8 +55,6 @@ class ForeignWriteSweep(Sweep):
     tells what an earlier sweep brought back from such a change.
     """
 
-    marks_copies = True
-
     def __init__(
         self,
         job: RunningJob,
@@ -66,7 +65,8 @@ class ForeignWriteSweep(Sweep):
         replaces_newer: bool,
         rate: TokenBucket | None,
     ) -> None:
-        super().__init__(job, *sides, decode(job.cursor), prefix=prefix, replaces_newer=replaces_newer, rate=rate)
+        tally, marking = decode(job.cursor), Marking.WITHOUT_DIGESTS
+        super().__init__(job, *sides, tally, prefix=prefix, replaces_newer=replaces_newer, rate=rate, marking=marking)
         self._comparison = compare_with_mirror(sides[1], sides[0], history, prefix)
         self._history = history
         self._planned: list[Mismatch] = []

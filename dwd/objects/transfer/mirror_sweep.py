@@ -22,6 +22,7 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.core.backlog import Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
+from dwd.objects.transfer.core.marks import Marking
 from dwd.objects.transfer.core.progress import FailedObject, SweepProgress
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import Mismatch, ObjectComparison, Pair
@@ -40,8 +41,8 @@ class Ledger(Protocol):
 
     async def load_history(self) -> TargetHistory: ...
 
-    async def announce_copies(self, objects: Sequence[RemoteObject]) -> None:
-        """Records that the mirror may copy these source objects, before the first copy starts."""
+    async def announce_copies(self, due: Sequence[Mismatch]) -> None:
+        """Records that the mirror may copy these source objects or their tags, before the first copy starts."""
         ...
 
     def choose_scrutiny(self, source: RemoteObject, target: RemoteObject) -> Scrutiny: ...
@@ -66,7 +67,6 @@ class Ledger(Protocol):
 class MirrorSweep(Sweep):
     """A mirror's sweep. `refills` says whether `run` copies an object again whose copy others have deleted."""
 
-    marks_copies = True
     refills = False
 
     def __init__(
@@ -78,6 +78,7 @@ class MirrorSweep(Sweep):
         *,
         ledger: Ledger,
         rate: TokenBucket | None,
+        marking: Marking = Marking.FULL,
     ) -> None:
         super().__init__(
             job,
@@ -89,6 +90,7 @@ class MirrorSweep(Sweep):
             cursor=ledger.encode_cursor,
             is_mirror=True,
             needs_tags=spec.tags,
+            marking=marking,
         )
         self._spec, self._ledger = spec, ledger
 
@@ -169,8 +171,8 @@ class MirrorSweep(Sweep):
 
     async def _announce_copies(self, due: Sequence[Mismatch]) -> None:
         await self._job.report()  # raises if the lease ran out while this process was stopped
-        if objects := [item.source for item in due if item.source is not None]:
-            await self._ledger.announce_copies(objects)
+        if due:
+            await self._ledger.announce_copies(due)
 
     async def _plan_copies(self, page: Sequence[RemoteObject]) -> list[Mismatch]:
         listed = await self._find_in_target(page)

@@ -40,6 +40,7 @@ from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.core.comparison import Scrutiny, SyncAction, compare_listed
 from dwd.objects.transfer.core.differences import DifferenceKind
+from dwd.objects.transfer.core.marks import Marking
 from dwd.objects.transfer.core.progress import KEPT_NEWER, FailedObject, OpenUpload, SweepProgress, encode
 from dwd.objects.transfer.differences import Mismatch, ObjectComparison
 from dwd.objects.transfer.lookup import find_counterparts, read_first_page
@@ -87,8 +88,6 @@ class Sweep:
     """
 
     noun = "object"
-    marks_copies = False
-    """Whether copies get a mirror's mark."""
     caveat = ""
     """What the sweep could not check, as an ending for the job's summary."""
     extra_failures = 0
@@ -109,6 +108,7 @@ class Sweep:
         is_mirror: bool = False,
         verifies: bool = False,
         needs_tags: bool = True,
+        marking: Marking = Marking.NONE,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -138,7 +138,7 @@ class Sweep:
             target,
             passing=self._count_and_throttle,
             uploads=self._uploads,
-            marks=self.marks_copies,
+            marking=marking,
             needs_tags=needs_tags,
         )
         self._passed = self._page_bytes = 0

@@ -1,12 +1,12 @@
 """Tells a mirror's own copies from what others wrote to its target, which is called a foreign write.
 
-A mirror marks each copy with the user metadata MARK. The mark holds the time of the source object, and a checksum of
-its key, size and ETag. So a copy is recognized even if its upload was never acknowledged. An object that a client made
-from a copy is not, although it may have inherited the metadata.
+A mirror marks each copy (`marks`). So a copy is recognized even if its upload was never acknowledged. An object that a
+client made from a copy is not, although it may have inherited the metadata.
 
 An object without a valid mark is foreign, unless the target already held it when the mirror was started.
 
 An edit of a copy's tags or headers can leave the mark intact. It is foreign if no change of the source explains it.
+Once the source object has been replaced or deleted, only the digests in the mark show it.
 
 Invariant: a time of the target's clock is compared only with other times of that clock, or with a margin of
 CLOCK_SKEW_MS_MAX.
@@ -14,21 +14,24 @@ CLOCK_SKEW_MS_MAX.
 
 from __future__ import annotations
 
+import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field, replace
 
 from dwd.base.frozen import frozen
-from dwd.base.numbers import parse_number
+from dwd.base.units import KIB
 from dwd.objects.s3client.ports import RemoteObject
-from dwd.objects.transfer.core.comparison import MARK, add_user_metadata, has_same_headers, read_source_etag
+from dwd.objects.transfer.core.comparison import MARK, has_same_headers, read_source_etag
 from dwd.objects.transfer.core.differences import DifferenceKind
+from dwd.objects.transfer.core.marks import has_new_headers, has_new_tags, read_mark
 from dwd.objects.values import ObjectHeaders
 
 CLOCK_SKEW_MS_MAX = 15 * 60_000
 """The largest difference between two clocks at which S3 servers accept signed requests."""
 COMMIT_MS_MAX = 1_000
 """How much later than its timestamp a local object may first appear in a listing."""
+RETAGGED_BYTES = 8 * KIB
 
 
 @frozen
@@ -56,6 +59,11 @@ class TargetHistory:
     """Whether the history comes from a backup, and every check since has found foreign writes."""
     has_compared_metadata: bool = False
     """Whether a check has made all headers and tags equal, so that later differences are edits."""
+    retagged: bytes = b""
+    """A Bloom filter of the keys and tags that the mirror has set on existing copies, whose marks do not show them.
+
+    As it fills up, more foreign edits of tags pass for the mirror's own. The opposite never happens.
+    """
     deletes: bool = False
     resumed_ms: int = 0
     resumed_until_ms: int = 0
@@ -73,6 +81,21 @@ class TargetHistory:
     def without_doubts(self) -> TargetHistory:
         """Returns the history after a check that found no foreign write."""
         return replace(self, is_restored=False, resumed_ms=0, resumed_until_ms=0)
+
+    def with_retagged(self, retagged: Iterable[tuple[str, Mapping[str, str]]]) -> TargetHistory:
+        """Returns the history with these keys and tags in `retagged`."""
+        bits = bytearray(self.retagged or RETAGGED_BYTES)
+        for key, tags in retagged:
+            index, mask = _locate_retagging(key, tags)
+            bits[index] |= mask
+        return replace(self, retagged=bytes(bits)) if any(bits) else self
+
+    def has_unknown_tags(self, copy: RemoteObject) -> bool:
+        """Returns whether a copy on a remote has tags that the mirror has not given it."""
+        if copy.tag_history is not None or not has_new_tags(copy):
+            return False
+        index, mask = _locate_retagging(copy.key, copy.headers.tags)
+        return not (self.retagged and self.retagged[index] & mask)
 
     def needs_lookup(self, target: RemoteObject) -> bool:
         """Returns whether the target's object could be that of a foreign write."""
@@ -126,6 +149,21 @@ class TargetHistory:
         is_changed_here = source.client_tags_ms > max(0, self.in_step_ms - COMMIT_MS_MAX)
         return DifferenceKind.CHANGED_BOTH if is_changed_here else DifferenceKind.OVERWRITTEN_THERE
 
+    def judge_by_mark(
+        self, source: RemoteObject | None, copy: RemoteObject, *, loses_tags: bool
+    ) -> DifferenceKind | None:
+        """Returns the kind of foreign edit that the mark shows, or None if the mirror may replace or delete the copy.
+
+        `copy` has the metadata of a HEAD response, and it differs from `source`.
+        """
+        is_accepted = not (self.has_compared_metadata or self.needs_lookup(copy))
+        if is_accepted or not (has_new_headers(copy) or (loses_tags and self.has_unknown_tags(copy))):
+            return None
+        if source is None:
+            return DifferenceKind.CREATED_THERE if self.deletes else None
+        is_copied_write = read_mark(copy) == source.modified_unix_ms
+        return DifferenceKind.OVERWRITTEN_THERE if is_copied_write else DifferenceKind.CHANGED_BOTH
+
     def was_copied(self, source: RemoteObject) -> bool:
         """Returns whether the object is older than the last complete pass, which has then probably copied it."""
         return source.modified_unix_ms < self.in_step_ms - COMMIT_MS_MAX
@@ -137,19 +175,6 @@ class TargetHistory:
         if self.is_restored:
             return source.modified_unix_ms > target.modified_unix_ms - CLOCK_SKEW_MS_MAX
         return not self.was_copied(source)
-
-
-def add_mark(headers: ObjectHeaders, source: RemoteObject) -> ObjectHeaders:
-    """Returns the headers of a copy with the mirror's mark, if the metadata has room for it."""
-    unmarked = replace(headers, user={name: value for name, value in headers.user.items() if name != MARK})
-    return add_user_metadata(unmarked, {MARK: f"{source.modified_unix_ms}-{_compute_checksum(source, source.etag)}"})
-
-
-def read_mark(target: RemoteObject) -> int | None:
-    """Returns the source time in the mark of a HEAD response, or None unless the object is a mirror's intact copy."""
-    copied_ms, _, checksum = target.headers.user.get(MARK, "").partition("-")
-    etag = read_source_etag(target)
-    return parse_number(copied_ms) if etag and checksum == _compute_checksum(target, etag) else None
 
 
 def _is_same_write(source: RemoteObject, copy: RemoteObject, settled_ms: int) -> bool:
@@ -164,5 +189,7 @@ def _only_lacks_headers(source: ObjectHeaders, copy: ObjectHeaders) -> bool:
     return has_same_headers(source, replace(copy, system={**source.system, **copy.system}))
 
 
-def _compute_checksum(entry: RemoteObject, etag: str) -> str:
-    return f"{zlib.crc32(f'{entry.size} {etag} {entry.key}'.encode('utf-8', 'surrogatepass')):08x}"
+def _locate_retagging(key: str, tags: Mapping[str, str]) -> tuple[int, int]:
+    """Returns the index of a byte in `retagged`, and the mask of a bit in it."""
+    index, bit = divmod(zlib.crc32(json.dumps([key, sorted(tags.items())]).encode()), 8)
+    return index % RETAGGED_BYTES, 1 << bit

@@ -69,6 +69,67 @@ async def test_tags_that_changed_on_both_sides_are_held_back_until_a_new_mirror_
     assert (site.status().health, await read_tags(site.target)) == ("in sync", {"team": "blue"})
 
 
+async def change_source(site, change: str) -> None:
+    if change == "delete":
+        await site.delete(site.source, "a")
+    else:
+        await site.write(site.source, {"a": b"ours" if change == "same bytes" else b"longer"})
+
+
+async def edit_caching(site) -> None:
+    headers = replace((await site.target.find("a")).headers, system={"cache-control": "max-age=60"})
+    await site.write(site.target, {"a": b"ours"}, headers=headers)
+
+
+@pytest.mark.parametrize("change", ["write", "same bytes", "delete"])
+@pytest.mark.parametrize("edit", [edit_headers, edit_caching, lambda site: edit_tags(site, site.target, CLEAN)])
+@pytest.mark.parametrize("outward", ["yes", "no"])
+async def test_edit_is_held_back_when_the_source_is_overwritten_or_deleted(outward, edit, change) -> None:
+    site = await start(outward=outward)
+    await edit(site)
+    edited = await site.target.find("a")
+    await change_source(site, change)
+    site.advance(8 * DAY_SECONDS)
+    await site.follow(rest)
+    assert (site.status().health, await site.target.find("a")) == ("foreign writes", edited)
+    assert await site.differences() == {"a": "created_there" if change == "delete" else "changed_both"}
+
+
+@pytest.mark.parametrize("change", ["write", "same bytes", "delete"])
+@pytest.mark.parametrize("history", ["retagged", "retagged by an earlier mirror", "tags back", "headers back"])
+async def test_copy_with_edits_that_the_source_had_too_follows_its_source(history, change) -> None:
+    site = await start()
+    if history.endswith("back"):
+        await (edit_headers(site) if history == "headers back" else edit_tags(site, site.target, CLEAN))
+        await site.bring_back()
+    else:
+        await edit_tags(site, site.source, CLEAN)
+    await site.follow(rest)
+    if history == "retagged by an earlier mirror":
+        await site.kind.cancelled(site.job)
+        site.start_job(2)
+        await site.follow(rest)
+    await site.follow(lambda: change_source(site, change), rest)
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def test_new_mirror_replaces_an_edited_copy_of_an_overwritten_source() -> None:
+    site = await start()
+    await edit_tags(site, site.target, CLEAN)
+    await site.follow(lambda: change_source(site, "write"), rest)
+    await site.kind.cancelled(site.job)
+    site.start_job(2)
+    await site.follow()
+    assert (site.status().health, (await held(site.target))["a"]) == ("in sync", b"longer")
+
+
+async def test_mark_keeps_the_form_of_the_last_release_until_the_upgrade_is_finalized() -> None:
+    site = await start()
+    site.meta.active_version = 22
+    await site.follow(lambda: change_source(site, "write"), rest)
+    assert (await site.target.find("a")).headers.user["dwd-mirror"].count("-") == 1
+
+
 async def test_series_of_tag_edits_in_the_source_is_not_foreign() -> None:
     site = await start()
     for tags in ({}, CLEAN, RED, {}):
