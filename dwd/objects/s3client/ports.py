@@ -38,6 +38,8 @@ class RemoteObject:
     """Whether it has tags that the credentials may not read."""
     may_hide_tags: bool = field(default=False, compare=False)
     """Whether it may have tags that the server did not mention in its HEAD response."""
+    may_add_caching: bool = field(default=False, compare=False)
+    """Whether its Cache-Control may be a default of its bucket or server."""
     tag_history: TagHistory | None = field(default=None, compare=False)
     """The edits of its tags. Only this cluster records them."""
 

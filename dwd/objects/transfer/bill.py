@@ -30,7 +30,7 @@ def describe_mirror_bill(spec: MirrorSpec, count: Count) -> tuple[str, str]:
     checks = MONTH_SECONDS // spec.every_seconds * ((2 if spec.deletes else 1) * listings + 1)
     if spec.outward:
         first = _format_units(count, writes=transfers + 2 * listings, sent=count.bytes)
-        month, change = _format_units(count, writes=checks), "a write, up to 2 reads and its bytes"
+        month, change = _format_units(count, writes=checks), "a write, up to 3 reads and its bytes"
     else:
         first = _format_units(count, writes=listings, reads=transfers, fetched=count.bytes)
         reads = 0 if spec.versions else 2 * WEEKS_A_MONTH * count.objects

@@ -11,7 +11,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument, InvariantViolation
+from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, stamp_ms
 from dwd.base.quantities import parse_bytes
@@ -128,6 +128,15 @@ class BucketOpener:
             raise InvariantViolation("versions cannot be imported without the context of objects")
         remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))
         return remote, OwnVersions(self._context, self._objects, between.here, between.identity)
+
+    async def find_creation_ms(self, between: BucketPair) -> int | None:
+        """Returns when the remote bucket was created, or None if the server does not tell."""
+        try:
+            return (await self._remotes.read_creation_times(between.remote)).get(between.there)
+        except DwError as error:
+            if error.retryable:
+                raise
+            return None
 
     async def require_lasting_keys(self, between: BucketPair) -> None:
         await self._remotes.require_lasting_keys(between.remote)

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
 from dwd.base import backoff
-from dwd.base.errors import Conflict
+from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.ids import job_name
 from dwd.base.units import DAY_SECONDS, counted
 from dwd.meta.jobs.kinds import RunningJob
@@ -31,6 +31,7 @@ from dwd.objects.transfer.differences import Mismatch
 from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirror_sweep import MirrorSweep
+from dwd.objects.transfer.recreation import MADE_AGAIN, Witness, may_be_new_source
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 POLL_SECONDS = 1.0
@@ -77,6 +78,9 @@ class Follower:
         self._retry_seconds = 0.0
         self._read_ms = self._status.in_step_ms
         """A time up to which the feed was read."""
+        self._witness = Witness(spec.between.prefix)
+        self._doubts_source = False
+        """Whether the running check has found that the remote source may be another bucket than before."""
 
     async def check_soon(self) -> None:
         """Requests a check of all keys. A running check has passed some already, so another one follows it."""
@@ -129,9 +133,12 @@ class Follower:
             objects = max(0, self._state.objects + change)
             self._state = replace(self._state, objects=objects, objects_peak=max(objects, self._state.objects_peak))
 
-    def has_lost_most(self, deletions: int) -> bool:
-        peak = self._state.objects_peak
-        return peak >= MASS_OBJECTS_MIN and 2 * (self._state.objects - deletions) < peak
+    async def find_objection(self, deletions: int) -> str:
+        if self._spec.outward:
+            return "the source has lost most of its objects" if self._has_lost_most(deletions) else ""
+        if (known_ms := self._state.same_source_ms) and not (self._doubts_source or self._may_empty()):
+            self._doubts_source = await may_be_new_source(self._places, self._spec.between, known_ms)
+        return MADE_AGAIN if self._doubts_source else ""
 
     def encode_cursor(self, tally: SweepProgress) -> bytes:
         return encode_status(replace(self._status, tally=tally))
@@ -139,6 +146,24 @@ class Follower:
     async def finish_page(self, sweep: MirrorSweep) -> None:
         await self._save()
         await self._follow(sweep)
+
+    def _has_lost_most(self, deletions: int) -> bool:
+        peak = self._state.objects_peak
+        return peak >= MASS_OBJECTS_MIN and 2 * (self._state.objects - deletions) < peak
+
+    async def _allow_deletions(self) -> None:
+        if objection := await self.find_objection(0):
+            self._doubts_source = False
+            hint = f"if this is intended, run `dwctl bucket resolve {job_name(self._job.id)} --keep source`"
+            raise SafetyRefused("transfer.new_source", f"{objection}, so nothing is deleted", hint=hint)
+
+    async def _look_for_witness(self, changed: Collection[str]) -> None:
+        """Requests a check if the remote target has lost an earlier copy, as it has if its bucket was made again."""
+        if not (self._spec.outward and self._status.in_step_ms) or self._backlog.count(*Cause):
+            return
+        if key := await self._witness.find_lost_key(await self._open_sides(), await self.load_history(), changed):
+            self.add_pending(key, Cause.DELETED)
+            self._request_check()
 
     async def _require_positions(self, feed: ChangeFeed) -> None:
         """Starts at the feed's end if there are no positions, or if a shard has been recovered to an earlier state."""
@@ -163,7 +188,7 @@ class Follower:
         caught_up_ms = await self._read_feed(self._feed, sweep)
         if not self._backlog.list_keys(Cause.FAILED):
             self._retry_seconds, self._retry_ms = 0.0, self._now() + int(RETRY_SECONDS_MIN * 1_000)
-            if had_failed and self.has_lost_most(0):
+            if had_failed and self._has_lost_most(0):
                 self._request_check()  # the deleted objects are back, and must be counted
         if had_foreign and not self._backlog.list_keys(Cause.FOREIGN):
             self._request_check()  # it finds what was not listed, and refills what was deleted
@@ -200,6 +225,7 @@ class Follower:
         for key in keys:
             self._backlog.remove(key)
             self._seen.discard(key)
+        await self._look_for_witness(keys)
         await used.sync_keys(keys, refills=refills)
         if self._backlog.unlisted.total() > unlisted:
             self._state = replace(self._state, has_gap=True)
@@ -220,6 +246,7 @@ class Follower:
                 await self._sweep_objects(refills=True)
         if self._spec.outward and self._status.tally.changed:
             _ = await self._open_sides()  # a mirror under another address shows only once the target has objects
+        await self._look_for_witness(())  # the check may have passed it long ago
         await self._finish_check()
         await self._follow()
         self._reported_ms = 0
@@ -228,15 +255,12 @@ class Follower:
         state, status, now_ms = self._state, self._status, self._now()
         if not self._spec.versions:
             is_due = not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS
-            self._state = replace(
-                state,
-                is_thorough=state.is_thorough or state.has_gap or is_due,
-                has_gap=False,
-                began_remote_ms=await (await self._places.there(self._spec.between)).mark_time(
-                    self._spec.between.prefix
-                ),
-            )
-        self._state = replace(self._state, recounted=dict(self._backlog.unlisted), wants_check=False)
+            state = replace(state, is_thorough=state.is_thorough or state.has_gap or is_due, has_gap=False)
+        if self._spec.deletes or not self._spec.versions:
+            remote_ms = await self._mark_remote_time()
+            state = replace(state, began_remote_ms=remote_ms, same_source_ms=state.same_source_ms or remote_ms)
+        self._state = replace(state, recounted=dict(self._backlog.unlisted), wants_check=False)
+        self._doubts_source = False
         self._backlog.unlisted.clear()
         self._seen.clear()
         tally = status.tally.start_next_sweep() if status.began_ms else status.tally
@@ -252,6 +276,11 @@ class Follower:
                 return replace(old, arguments=dict(self._job.arguments))
 
             await self._records.update_history(self._spec, note_check, self._job.fence)
+
+    async def _mark_remote_time(self) -> int:
+        if self._spec.outward and not self._status.began_ms:  # it has just been marked, and that takes a second
+            return (await self.load_history()).accepted_ms
+        return await (await self._places.there(self._spec.between)).mark_time(self._spec.between.prefix)
 
     async def _sweep_objects(self, *, refills: bool) -> None:
         sweep = await self._create_sweep()
@@ -272,6 +301,7 @@ class Follower:
             deletes=self._spec.deletes,
             started=row.created if row else 0,
             empties=self._may_empty(),
+            allow_deletions=self._allow_deletions,
         )
         sides = await self._places.open_versions(self._spec.between)
         tally = await VersionSweep(
@@ -292,9 +322,10 @@ class Follower:
             is_thorough=False,
             thorough_ms=status.began_ms if state.is_thorough else state.thorough_ms,
             remote_ms=state.remote_ms if backlog.unlisted.total() else state.began_remote_ms,
+            same_source_ms=state.same_source_ms if self._doubts_source else state.began_remote_ms,
             checked_ms=status.began_ms,
             recounted={},
-            objects_peak=state.objects_peak if self.has_lost_most(0) and backlog.count(*Cause) else state.objects,
+            objects_peak=state.objects_peak if self._has_lost_most(0) and backlog.count(*Cause) else state.objects,
         )
         if not (self._spec.versions or backlog.count(Cause.FOREIGN)):
             await self._records.update_history(self._spec, TargetHistory.without_doubts, self._job.fence)

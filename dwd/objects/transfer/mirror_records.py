@@ -57,6 +57,8 @@ class Findings:
     began_remote_ms: int = 0
     remote_ms: int = 0
     """The remote's time when the running check began, and when the last one began that left no key unlisted."""
+    same_source_ms: int = 0
+    """The latest time of the remote at which its bucket is known to be the one that an inward mirror has copied."""
     objects: int = 0
     objects_peak: int = 0
     """An estimate of the objects in an outward mirror's source, and its highest value since the last check."""

@@ -4,7 +4,8 @@ Invariants:
 * What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
 * A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
   it was judged, as far as the server can check that. Many cannot, so no copy runs between judging and deleting.
-* Nothing is deleted while the source is empty or has lost most of its objects, since that is usually a mistake.
+* Nothing is deleted while the source is empty, has lost most of its objects, or is another bucket than before. That is
+  usually a mistake.
 """
 
 from __future__ import annotations
@@ -33,7 +34,6 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 DELETED_AT_ONCE = 1_000
-LOST_MOST = "the source has lost most of its objects"
 
 
 class Ledger(Protocol):
@@ -53,8 +53,8 @@ class Ledger(Protocol):
         """Records that the source has gained or lost objects."""
         ...
 
-    def has_lost_most(self, deletions: int) -> bool:
-        """Returns whether the source has lost most of its objects, also counting these uncounted deletions."""
+    async def find_objection(self, deletions: int) -> str:
+        """Returns why nothing may be deleted, or "". `deletions` are those that have not been counted yet."""
         ...
 
     def encode_cursor(self, tally: SweepProgress) -> bytes: ...
@@ -115,8 +115,8 @@ class MirrorSweep(Sweep):
         failures += [FailedObject(key=key, why="it was written again meanwhile") for key in returned]
         if gone and await self._must_keep_last_copies():
             failures += self._hold_back(gone, "the source is empty")
-        elif gone and self._ledger.has_lost_most(len(gone)):
-            failures += self._hold_back(gone, LOST_MOST)
+        elif gone and (objection := await self._ledger.find_objection(len(gone))):
+            failures += self._hold_back(gone, objection)
             self._ledger.count_objects(-len(gone))  # so that smaller batches are held back too
         else:
             failures += await self._delete(gone)
@@ -204,7 +204,8 @@ class MirrorSweep(Sweep):
         own = await self._select_own([(None, entry) for entry in gone], refills=False)
         if own and await self._must_keep_last_copies():
             raise empty_source_error()
-        failures += self._hold_back(own, LOST_MOST) if self._ledger.has_lost_most(0) else await self._delete(own)
+        objection = await self._ledger.find_objection(0) if own else ""
+        failures += self._hold_back(own, objection) if objection else await self._delete(own)
         self.tally = self.tally.with_failures(failures)
         await self._finish_page(failures)
 

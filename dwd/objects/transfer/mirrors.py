@@ -63,7 +63,8 @@ class Mirror:
         if self.troubles:
             return Health.INCOMPLETE
         is_working = self.job.state is JobState.RUNNING and not is_retrying(self.job.blocker)
-        is_whole = not (self.findings.has_gap or (self.spec.outward and self.findings.is_thorough))
+        found = self.findings
+        is_whole = not (found.has_gap or found.pending or (self.spec.outward and found.is_thorough))
         return Health.IN_SYNC if is_working and is_whole and self.following.in_step_ms else Health.UNKNOWN
 
     def measure_overdue_seconds(self, now_ms: int) -> float:

@@ -72,6 +72,10 @@ class Remotes:
 
     async def list_bucket_names(self, remote: str) -> list[str]:
         """Lists the remote's buckets. Raises NotFound and the server's errors."""
+        return list(await self.read_creation_times(remote))
+
+    async def read_creation_times(self, remote: str) -> dict[str, int | None]:
+        """Returns when each of the remote's buckets was created. Raises like `list_bucket_names`."""
         answer = await (await self.bucket(remote, "")).executor.ask(Request(method="GET"))
         return await run_in_steps(read_bucket_names(answer.document))
 

@@ -73,6 +73,8 @@ class VersionOptions:
     """The timestamp of a mirror's start. What clients write later is never replaced."""
     empties: bool = False
     """Whether versions are deleted although the source is empty."""
+    allow_deletions: Callable[[], Awaitable[None]] | None = None
+    """A mirror's last check before versions are deleted. It raises SafetyRefused."""
 
 
 class VersionSweep(Sweep):
@@ -295,6 +297,8 @@ class VersionSweep(Sweep):
                 gone = [rows for rows in gone if not _lacks_latest(source[rows[0].key], page[rows[0].key])]
             if gone and not self._options.empties and not await read_next_keys(self._remote, prefix=prefix, after=""):
                 raise empty_source_error()
+            if gone and self._options.allow_deletions:
+                await self._options.allow_deletions()
             if self._options.verifies:
                 own = (row for rows in page.values() for row in rows if is_client_write(row))
                 own = (row for row in own if (row.key, row.modified) not in self._reported)

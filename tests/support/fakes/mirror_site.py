@@ -78,7 +78,7 @@ async def prune(source, target):
     arguments = {**PAIR, "every": "10", "delete": "yes"}
     history = TargetHistory(accepted_ms=2**62)
     ledger = Mock(load_history=AsyncMock(return_value=history), finish_page=AsyncMock(), encode_cursor=lambda _: b"")
-    ledger.has_lost_most.return_value = False
+    ledger.find_objection = AsyncMock(return_value="")
     job = SoloJob(JobPlan(steps=("follow",)), arguments)
     sweep = MirrorSweep(job, (source, target), SweepProgress(), read_spec(arguments), ledger=ledger, rate=None)
     await sweep.prune()

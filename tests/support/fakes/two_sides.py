@@ -118,6 +118,7 @@ class TwoSides:
         self.near = OwnBucket(self.ours, clock, "dst")
         self.feed = MemoryFeed(self.ours, "dst")
         self.bucket_rate: TokenBucket | None = None
+        self.far_created_ms: int | None = 0
 
     async def open(self) -> TwoSides:
         """Make the buckets."""
@@ -137,6 +138,9 @@ class TwoSides:
 
     def bind(self, between: BucketPair, *_job: object) -> BucketPair:
         return between
+
+    async def find_creation_ms(self, _between: BucketPair) -> int | None:
+        return self.far_created_ms
 
     async def require_lasting_keys(self, _between: BucketPair) -> None:
         """Its keys never expire."""

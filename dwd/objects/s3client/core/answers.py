@@ -85,13 +85,14 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
     return (yield from _parse_versions(data, ("Version",)))
 
 
-def read_bucket_names(data: bytes) -> Work[list[str]]:
+def read_bucket_names(data: bytes) -> Work[dict[str, int | None]]:
+    """Returns each bucket's time of creation in Unix milliseconds, by its name."""
     tree = yield from parse_response(data, "ListAllMyBucketsResult")
-    return [
-        find_child_text(bucket, "Name") or ""
+    return {
+        find_child_text(bucket, "Name") or "": parse_iso_date(find_child_text(bucket, "CreationDate") or "")
         for group in children(tree, "Buckets")
         for bucket in children(group, "Bucket")
-    ]
+    }
 
 
 def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:

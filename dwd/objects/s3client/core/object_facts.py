@@ -65,6 +65,7 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
         etag_is_digest=is_md5_etag(etag) and not uses_sse_c_or_kms(headers),
         is_encrypted=ENCRYPTION in headers,
         has_version_id=has_version_id(headers),
+        may_add_caching=_is_b2_or_google(headers),
     )
 
 
@@ -93,6 +94,10 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
         is_expected_range = status == 200 and (start, end) == (0, info.size)
     if not is_expected_range:
         raise malformed_response_error("got a different byte range than requested")
+
+
+def _is_b2_or_google(headers: Mapping[str, str]) -> bool:
+    return headers.get("x-amz-version-id", "").startswith("4_z") or any(name.startswith("x-goog-") for name in headers)
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:

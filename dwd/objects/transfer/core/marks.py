@@ -25,9 +25,6 @@ from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.transfer.core.comparison import MARK, MODIFIED, add_user_metadata, read_source_etag
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
-_DEFAULT_CACHING = frozenset({"max-age=0, no-cache, no-store", "private, max-age=0", "public, max-age=3600"})
-"""The values of Cache-Control that Backblaze B2 and Google Cloud Storage return for an object without one."""
-
 
 class Marking(Enum):
     NONE = auto()
@@ -58,13 +55,19 @@ def read_mark(target: RemoteObject) -> int | None:
 def has_new_headers(copy: RemoteObject) -> bool:
     """Returns whether the mark shows that the copy was written with other headers. A removed one does not count."""
     _, _, digests = _split_mark(copy)
-    return bool(digests) and not _digest_headers(copy.headers) <= digests
+    return bool(digests) and not _digest_headers(drop_default_caching(copy)) <= digests
 
 
 def has_new_tags(copy: RemoteObject) -> bool:
     """Returns whether the copy has tags, and the mark shows that it was written with others."""
     _, _, digests = _split_mark(copy)
     return bool(digests and copy.headers.tags) and _digest_tags(copy.headers.tags) not in digests
+
+
+def drop_default_caching(copy: RemoteObject) -> ObjectHeaders:
+    """Returns the copy's headers, without a Cache-Control that its server may have added."""
+    system = {name: value for name, value in copy.headers.system.items() if name != "cache-control"}
+    return replace(copy.headers, system=system) if copy.may_add_caching else copy.headers
 
 
 def _split_mark(copy: RemoteObject) -> tuple[str, str, set[str]]:
@@ -77,9 +80,7 @@ def _digest_headers(headers: ObjectHeaders) -> set[str]:
     user = {name: value for name, value in headers.user.items() if name not in {MARK, MODIFIED, SOURCE_ETAG}}
     standard = {"content-type": headers.content_type, **headers.system}
     return {_digest("user", user)} | {
-        _digest("standard", {name: value})
-        for name, value in standard.items()
-        if name != "expires" and value and value not in _DEFAULT_CACHING
+        _digest("standard", {name: value}) for name, value in standard.items() if name != "expires" and value
     }
 
 

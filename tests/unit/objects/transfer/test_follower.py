@@ -55,7 +55,7 @@ async def test_changes_arrive_without_a_listing_and_an_idle_mirror_sends_nothing
     await site.follow(
         lambda: site.write(site.source, {"a": b"next", "c": b"new"}), lambda: site.delete(site.source, "b")
     )
-    assert sorted(calls) == ["delete", "find", "find", "find", "put", "put"]
+    assert sorted(calls) == ["delete", *["find"] * (3 + 2), "put", "put"]  # one for each key, and one for each batch
     assert await held(site.target) == {"a": b"next", "c": b"new"}
 
 
@@ -106,7 +106,8 @@ async def test_checks_look_at_each_copy_only_once_when_etags_are_no_digests(monk
     await site.run(rest)
     calls = count_calls(monkeypatch, site.target)
     await site.run(rest, rest)
-    assert set(calls) == {"pages", "mark_time"}
+    assert set(calls) == {"pages", "mark_time", "find"}
+    assert calls.count("find") == calls.count("mark_time")  # only the witness
 
 
 @pytest.mark.parametrize("room", [1_000, 0])

@@ -148,6 +148,19 @@ async def test_header_that_the_server_drops_is_no_foreign_edit(monkeypatch) -> N
     assert (site.status().health, await read_tags(site.target)) == ("in sync", RED)
 
 
+async def test_default_caching_of_the_target_is_no_foreign_edit(monkeypatch) -> None:
+    site = await start()
+    show = site.target._shown
+
+    def add_caching(entry):
+        headers = replace(entry.headers, system={"cache-control": "max-age=600"})
+        return replace(show(entry), headers=headers, may_add_caching=True)
+
+    monkeypatch.setattr(site.target, "_shown", add_caching)
+    await site.follow(lambda: change_source(site, "write"), rest)
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
 async def test_mirror_without_tags_brings_back_no_removal_of_tags() -> None:
     site = await start(no_tags="yes")
     await site.bring_back(replace="all")

@@ -17,6 +17,7 @@ from dwd.features.alerting.signals.gauges import MIRROR_FOREIGN_WRITES
 from dwd.features.backup.catalogue.reservations import reserve_repo
 from dwd.objects.transfer import mirror_neighbors
 from dwd.objects.transfer.copier import Copier
+from dwd.objects.transfer.core.marks import Marking
 from dwd.objects.transfer.mirror_job import MirrorKind
 from dwd.objects.transfer.mirror_spec import read_spec
 from dwd.objects.transfer.reservations import Reservation, is_same_server
@@ -88,7 +89,7 @@ async def test_only_the_later_of_two_deleting_mirrors_stops(sides, monkeypatch):
 
 
 async def copy(source, target, *keys):
-    copier = Copier(source, target, passing=AsyncMock(), uploads={}, marks=True)
+    copier = Copier(source, target, passing=AsyncMock(), uploads={}, marking=Marking.FULL)
     for key in keys:
         await copier.copy(await source.find(key), None)
 
