@@ -12,6 +12,7 @@ import typer
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import Column, table
+from dwd.base.bills import describe_tier_bill
 lazy from dwd.pb.admin.v1 import lifecycle_pb2
 
 DEFAULT = "default"
@@ -44,6 +45,8 @@ def set_(
     """
     if bool(profile) == bool(remote):
         raise typer.BadParameter("specify either a profile or --remote")
+    for line in describe_tier_bill(remote.partition("/")[0]) if remote else ():
+        sink.note(line)
     wanted = "" if profile == DEFAULT else profile
     request = client.lifecycle_pb.SetStorageClassRequest(
         name=name, profile=wanted, depot=remote, remote_class=remote_class

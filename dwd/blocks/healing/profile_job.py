@@ -19,6 +19,7 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 
+from dwd.base.bills import format_bill
 from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
@@ -38,11 +39,12 @@ from dwd.blocks.healing.core.repair_time import (
 )
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
+from dwd.blocks.placement.core.classes import STORAGE_CLASSES
 from dwd.blocks.placement.core.conversion import is_auto
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
-from dwd.blocks.placement.policies import choose_for_layout, layout_domains
+from dwd.blocks.placement.policies import choose_for_layout, class_remote_tier, layout_domains
 from dwd.blocks.placement.stored import count_tolerated_failures
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.store import ErasureBlockStore
@@ -144,6 +146,7 @@ class ProfileKind(JobKind):
         if holdings and not convert:
             afterwards = min(afterwards, now)
         estimates = [await self._describe_usage(row.name, total, holdings, after.profile)] if convert else []
+        estimates += await self._describe_tier_bill(row.name) if convert else ()
         if (tolerated := count_tolerated_failures(holdings, self._topology)) is not None and tolerated < now:
             estimates.append(f"until they are repaired, some blocks tolerate {counted(tolerated, 'more failure')}")
         return JobPlan(
@@ -355,13 +358,27 @@ class ProfileKind(JobKind):
             raise Conflict("meta.bucket_sealed", f"bucket {name} is being deleted")
         return row
 
-    async def _read_holdings(self, bucket: str, *groups: GroupId) -> list[Holding]:
+    async def _read_holdings(self, bucket: str, *groups: GroupId, with_remote: bool = False) -> list[Holding]:
         holdings: list[Holding] = []
         for group in groups:
             holdings += (
                 await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._new_deadline())
             ).holdings
-        return [held for held in holdings if not is_remote_tier(held.profile)]
+        return [held for held in holdings if with_remote or not is_remote_tier(held.profile)]
+
+    async def _describe_tier_bill(self, bucket: str) -> tuple[str, ...]:
+        """Bounds the traffic with remote tiers. Shards do not count blocks by storage class, so each may move."""
+        tiers = {class_remote_tier(name, self._meta.view.topology()) for name in STORAGE_CLASSES} - {""}
+        holdings = await self._read_holdings(bucket, *self._meta.holders(bucket), with_remote=True)
+        writes = sum(held.blocks for held in holdings if tiers and not is_remote_tier(held.profile))
+        reads = sum(held.blocks for held in holdings if is_remote_tier(held.profile) and held.profile not in tiers)
+        if not (writes or reads):
+            return ()
+        usage = iter_bucket_usage(self._meta, [bucket], deadline=self._new_deadline())
+        stored = sum([held.stored async for held in usage])
+        sent, fetched = min(stored, writes * BLOCK_BYTES), min(stored, reads * BLOCK_BYTES)
+        bill = format_bill(writes=writes, reads=reads, sent=sent, fetched=fetched, bound="up to")
+        return (f"to move blocks to and from remote tiers, their servers bill {bill}",)
 
     async def _describe_usage(self, bucket: str, rows: int, holdings: Sequence[Holding], wanted: Profile) -> str:
         """Describes the bucket's data, and the time to scan `rows` and to re-encode the blocks."""

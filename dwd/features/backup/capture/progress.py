@@ -1,18 +1,24 @@
-"""Estimates how much a backup has to copy, and how long that takes."""
+"""Estimates how much a backup has to copy, and how long that takes, and what a remote bills for it."""
 
 from __future__ import annotations
 
+from dwd.base.bills import DAYS_A_MONTH, WEEKS_A_MONTH, count_listings, format_bill
 from dwd.base.estimates import Work
 from dwd.base.ids import GroupId
-from dwd.base.units import counted, format_bytes, format_time_left
+from dwd.base.units import GIB, counted, format_bytes, format_time_left
 from dwd.features.backup.capture.holds import SHARDS_AT_ONCE
+from dwd.features.backup.capture.intervals import estimate_monthly_requests
 from dwd.features.backup.capture.policy_cursors import shards_of
 from dwd.features.backup.catalogue.entries import Policy
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.pace import BACKUP_SPEED
+from dwd.features.backup.repository.core.packs import BLOBS_MAX, PACK_BYTES
 from dwd.meta.core.shard.queries import GetUsage
 from dwd.runtime.concurrency import fan_out
+
+JOB_REQUESTS = 20
+"""About how many requests of each kind a backup, prune or verification sends, however small the repository is."""
 
 
 async def measure_shards(dr: DrContext, scope: Scope) -> dict[GroupId, Work]:
@@ -42,6 +48,22 @@ def describe_full_backup(policy: Policy, work: Work, nodes: int) -> str:
     return (
         f"a full backup reads {'at most ' if policy.scope.prefix else ''}{amount}; this takes about "
         f"{format_time_left(max(1.0, seconds))}, or longer beside busy clients or with a slow target"
+    )
+
+
+def describe_repository_bill(remote: str, policy: Policy, work: Work) -> tuple[str, str]:
+    """Describes a full backup to a remote, and a month with the default schedules of a repository that holds it."""
+    size = int(work.bytes)
+    packs = size // PACK_BYTES + int(work.objects) // BLOBS_MAX + 1
+    first = format_bill(writes=packs + JOB_REQUESTS, reads=packs + JOB_REQUESTS, sent=size)
+    jobs = 2 * DAYS_A_MONTH + WEEKS_A_MONTH  # a daily prune and verification, and a weekly one of all content
+    fetched = WEEKS_A_MONTH * size + DAYS_A_MONTH * min(size, GIB)
+    archive = estimate_monthly_requests(policy) if policy.continuous else 0
+    writes, reads = jobs * (count_listings(packs) + JOB_REQUESTS), jobs * JOB_REQUESTS + fetched // PACK_BYTES
+    month = format_bill(writes=writes + archive, reads=reads, fetched=fetched)
+    return (
+        f"for a full backup, {remote} bills {first}",
+        f"for each month with the default prunes and verifications, {month}; each later backup adds its changes",
     )
 
 

@@ -49,13 +49,13 @@ from dwd.features.backup.capture.policy_cursors import (
     source_of,
     summarize_loss,
 )
-from dwd.features.backup.capture.progress import describe_full_backup, measure_scope
+from dwd.features.backup.capture.progress import describe_full_backup, describe_repository_bill, measure_scope
 from dwd.features.backup.capture.spread import Peers
 from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.capture.tree_builder import NEVER, Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
-from dwd.features.backup.catalogue.lookup import open_named_repo
+from dwd.features.backup.catalogue.lookup import open_named_repo, parse_location, require_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.pace import Pace
@@ -118,7 +118,9 @@ class RunKind(JobKind):
                     return replace(plan, estimates=(f"an incremental backup copies the changes since {since}",))
         work = await measure_scope(dr, policy.scope)
         nodes = 1 + len(list_other_nodes(dr)) if self._peers else 1
-        return replace(plan, total=int(work.objects), estimates=(describe_full_backup(policy, work, nodes),))
+        remote, _, _ = parse_location((await require_repo(dr, policy.repo)).value.location)
+        bill = describe_repository_bill(remote, policy, work) if remote else ()
+        return replace(plan, total=int(work.objects), estimates=(describe_full_backup(policy, work, nodes), *bill))
 
     def _may_continue(self, arguments: Mapping[str, str], policy: Policy, track: PolicyCursor) -> bool:
         """Returns whether the run may build on the policy's last backup."""

@@ -320,6 +320,8 @@ async def test_bucket_comes_back_when_its_class_is_kept_here_again(tiered: TierN
     )
     arguments = {"bucket": "bkt", "profile": "auto"}
     job = Proposing(await kind.plan(arguments, force=False), arguments, tiered)
+    bill = f"up to 0 write or list requests and {len(await tiered.keys_there())} read requests, with 0 B sent"
+    assert bill in job.plan.estimates[-1]
     job.step = job.plan.steps.index(STORE)
     await kind.run(job)
     await tiered.settle()
