@@ -293,11 +293,11 @@ class HttpBucket:
             raise answers.malformed_response_error("a completed upload has no ETag, and its object does not exist")
         return current.etag
 
-    async def mark_time(self, prefix: str) -> int:
+    async def mark_time(self, prefix: str, *, waits: bool = True) -> int:
         query = (("list-type", "2"), ("prefix", prefix), ("max-keys", "1"))
         answer = await self.executor.ask(Request(method="GET", query=query))
         seconds = parse_http_date(answer.headers.get("date", "")) or self._clock.unix_ms() // 1_000
-        await asyncio.sleep(DATE_SECONDS)
+        await asyncio.sleep(DATE_SECONDS if waits else 0)
         return seconds * 1_000 + 999
 
     async def refuses_tags(self, folder: str) -> bool:

@@ -130,11 +130,11 @@ class RemoteBucket(Protocol):
         """
         ...
 
-    async def mark_time(self, prefix: str) -> int:
+    async def mark_time(self, prefix: str, *, waits: bool = True) -> int:
         """Returns a time of the server's clock in Unix milliseconds that divides earlier writes from later ones.
 
-        An object that was written before the call is not newer, and one that is written after the call is. The
-        credentials must be allowed to list `prefix`.
+        An object that was written before the call is not newer, and one that is written after the call is. Without
+        `waits`, the latter holds only a second after the call. The credentials must be allowed to list `prefix`.
         """
         ...
 

@@ -17,6 +17,7 @@ from dwd.base.ids import JobId, stamp_ms
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import MIB
 from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.ports import Objects
@@ -26,6 +27,7 @@ from dwd.objects.transfer.change_feed import ChangeFeed, ShardFeeds
 from dwd.objects.transfer.own_bucket import ANY_BUCKET, TRANSFER, BucketIdentity, OwnBucket
 from dwd.objects.transfer.own_versions import OwnVersions
 from dwd.objects.transfer.remotes import Remotes
+from dwd.objects.transfer.size_estimate import Count, count_first_pages
 from dwd.objects.upload_port import Body
 from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.pacing import TokenBucket
@@ -129,6 +131,16 @@ class BucketOpener:
         remote = HttpVersions(await self._remotes.bucket(between.remote, between.there))
         return remote, OwnVersions(self._context, self._objects, between.here, between.identity)
 
+    async def count_here(self, between: BucketPair) -> Count:
+        """Counts the local objects. Only a prefix takes a listing, since the shards count whole buckets."""
+        if between.prefix or self._context is None:
+            return await count_first_pages(await self.here(between), between.prefix)
+        objects = size = 0
+        deadline = self.clock.monotonic() + CALL_SECONDS
+        async for usage in iter_bucket_usage(self._context.meta, [between.here], deadline=deadline):
+            objects, size = objects + usage.current, size + usage.bytes - usage.noncurrent_bytes
+        return Count(objects=objects, bytes=size, whole=True)
+
     async def find_creation_ms(self, between: BucketPair) -> int | None:
         """Returns when the remote bucket was created, or None if the server does not tell."""
         try:
@@ -187,8 +199,8 @@ class PrefixView:
     ) -> str:
         return await self._whole.put(self._root + key, body, headers=headers, precondition=precondition)
 
-    async def mark_time(self, prefix: str) -> int:
-        return await self._whole.mark_time(self._root + prefix)
+    async def mark_time(self, prefix: str, *, waits: bool = True) -> int:
+        return await self._whole.mark_time(self._root + prefix, waits=waits)
 
     async def keeps_tags(self, key: str) -> bool:
         return await self._whole.keeps_tags(self._root + key)

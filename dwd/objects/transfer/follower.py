@@ -278,8 +278,8 @@ class Follower:
             await self._records.update_history(self._spec, note_check, self._job.fence)
 
     async def _mark_remote_time(self) -> int:
-        if self._spec.outward and not self._status.began_ms:  # it has just been marked, and that takes a second
-            return (await self.load_history()).accepted_ms
+        if self._spec.outward and not self._status.began_ms:  # marking it again would delay the first copy
+            return (await self.load_history()).accepted_ms - 1_000  # that second may not have ended yet
         return await (await self._places.there(self._spec.between)).mark_time(self._spec.between.prefix)
 
     async def _sweep_objects(self, *, refills: bool) -> None:

@@ -76,6 +76,8 @@ class MirrorKind:
             self._records.require_gate("a mirror that empties its target", gates.REMOTE_OPTIONS)
         if spec.versions:
             count = await count_versions(*await self._places.open_versions(spec.between), spec.between.prefix)
+        elif spec.outward:
+            count = await self._places.count_here(spec.between)
         else:
             count = await count_first_pages(source, spec.between.prefix)
         local, remote = f"bucket {spec.between.here}", spec.between.url

@@ -98,20 +98,29 @@ class MirrorRecords:
             return None
         return history.as_of(decode_status(row.cursor).in_step_ms, outward=spec.outward)
 
-    async def accept_target(self, spec: MirrorSpec, job: JobId, target: RemoteBucket) -> TargetHistory:
-        """Lets a new mirror replace what the target holds now. An existing history is kept."""
-        accepted_ms = await target.mark_time(spec.between.prefix)
+    async def accept_target(
+        self, spec: MirrorSpec, job: JobId, target: RemoteBucket, *, waits: bool = True
+    ) -> TargetHistory:
+        """Lets a new mirror replace what the target holds now. An existing history is kept, with the earlier time.
+
+        With `waits`, every write after the call is protected.
+        """
+        accepted_ms = await target.mark_time(spec.between.prefix, waits=waits)
         is_unmarked = not (spec.outward or self.marks_all_copies())
         new = TargetHistory(job=job, accepted_ms=accepted_ms, has_unmarked_copies=is_unmarked)
-        return await self._histories.update(name_history(spec), lambda stored: stored or new)
+
+        def merge(stored: TargetHistory | None) -> TargetHistory:
+            return replace(stored, accepted_ms=min(stored.accepted_ms, accepted_ms)) if stored else new
+
+        return await self._histories.update(name_history(spec), merge)
 
     async def take_up(self, spec: MirrorSpec, job: RunningJob, target: RemoteBucket) -> None:
         """Prepares the history for a node that has just leased the job."""
         began_ms, history = decode_status(job.cursor).began_ms, await self.find_history(spec)
         if history is None and began_ms:  # an earlier release kept no history for it
             history = TargetHistory(job=job.id, accepted_ms=began_ms - CLOCK_SKEW_MS_MAX, has_unmarked_copies=True)
-        elif history is None:
-            history = await self.accept_target(spec, job.id, target)
+        elif history is None:  # the request that started the job does the waiting
+            history = await self.accept_target(spec, job.id, target, waits=False)
         # A restored cluster numbers its jobs anew, so the history may name this job although it has not begun.
         is_inherited = bool(history.arguments) and not began_ms
         is_restored = is_inherited if history.job == job.id else self.find_live_job(history.job) is None
@@ -128,7 +137,12 @@ class MirrorRecords:
             taken = replace(taken, copied_until_ms=max(history.copied_until_ms, self._clock.unix_ms()))
 
         def merge(stored: TargetHistory | None) -> TargetHistory:
-            return replace(taken, copied_until_ms=max(taken.copied_until_ms, (stored or taken).copied_until_ms))
+            stored = stored or taken
+            return replace(
+                taken,
+                accepted_ms=min(taken.accepted_ms, stored.accepted_ms),
+                copied_until_ms=max(taken.copied_until_ms, stored.copied_until_ms),
+            )
 
         _ = await self._histories.update(name_history(spec), merge, fence=job.fence)
 

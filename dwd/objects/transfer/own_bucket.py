@@ -138,8 +138,8 @@ class OwnBucket:
             )
         return info.etag
 
-    async def mark_time(self, prefix: str) -> int:
-        del prefix
+    async def mark_time(self, prefix: str, *, waits: bool = True) -> int:
+        del prefix, waits
         return self._clock.unix_ms()
 
     async def keeps_tags(self, key: str) -> bool:

@@ -13,6 +13,7 @@ from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, R
 from dwd.objects.transfer.bucket_pair import BucketPair
 from dwd.objects.transfer.change_feed import TRUNCATED, ChangedKeys, Positions
 from dwd.objects.transfer.own_bucket import OwnBucket
+from dwd.objects.transfer.size_estimate import Count, count_first_pages
 from dwd.objects.values import Checksum, CompletedPart, ObjectHeaders, Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.pacing import TokenBucket
@@ -138,6 +139,9 @@ class TwoSides:
 
     def bind(self, between: BucketPair, *_job: object) -> BucketPair:
         return between
+
+    async def count_here(self, between: BucketPair) -> Count:
+        return await count_first_pages(self.near, between.prefix)
 
     async def find_creation_ms(self, _between: BucketPair) -> int | None:
         return self.far_created_ms

@@ -120,15 +120,14 @@ def build_copy_headers(source: RemoteObject, *, modified_unix_ms: int) -> Object
     additions = {SOURCE_ETAG: _WEAK + source.etag if only_resembles_md5 else source.etag}
     if MODIFIED not in source.headers.user:
         additions[MODIFIED] = f"{modified_unix_ms / 1_000:.3f}"
-    headers = add_user_metadata(source.headers, additions)
-    return replace(headers, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)
+    user = add_user_metadata(source.headers.user, additions)
+    return replace(source.headers, user=user, storage_class="", access="", lock=None, restored_until_ms=0, origin=None)
 
 
-def add_user_metadata(headers: ObjectHeaders, additions: Mapping[str, str]) -> ObjectHeaders:
-    """Returns the headers with those of the `additions` that fit into the metadata size limit, in their order."""
-    user = dict(headers.user)
+def add_user_metadata(user: Mapping[str, str], additions: Mapping[str, str]) -> Mapping[str, str]:
+    """Returns the metadata with those of the `additions` that fit into its size limit, in their order."""
     for name, value in additions.items():
         added = {**user, name: value}
-        if sum(len(n.encode()) + len(v.encode()) for n, v in added.items()) <= USER_METADATA_BYTES_MAX:
+        if len("".join((*added, *added.values())).encode()) <= USER_METADATA_BYTES_MAX:
             user = added
-    return replace(headers, user=user)
+    return user

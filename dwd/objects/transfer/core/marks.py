@@ -37,12 +37,11 @@ def add_mark(headers: ObjectHeaders, source: RemoteObject, marking: Marking) -> 
     if marking is Marking.NONE:
         return headers
     mark = f"{source.modified_unix_ms}-{_compute_checksum(source, source.etag)}"
-    unmarked = replace(headers, user={name: value for name, value in headers.user.items() if name != MARK})
-    marked = add_user_metadata(unmarked, {MARK: mark})
-    if marking is Marking.WITHOUT_DIGESTS:
-        return marked
-    digests = sorted({*_digest_headers(headers), _digest_tags(headers.tags)})
-    return add_user_metadata(marked, {MARK: f"{mark}-{'.'.join(digests)}"})
+    user = add_user_metadata({name: value for name, value in headers.user.items() if name != MARK}, {MARK: mark})
+    if marking is Marking.FULL:
+        digests = sorted({*_digest_headers(headers), _digest_tags(headers.tags)})
+        user = add_user_metadata(user, {MARK: f"{mark}-{'.'.join(digests)}"})
+    return replace(headers, user=user)
 
 
 def read_mark(target: RemoteObject) -> int | None:
