@@ -40,6 +40,8 @@ class RemoteObject:
     """Whether it may have tags that the server did not mention in its HEAD response."""
     may_add_caching: bool = field(default=False, compare=False)
     """Whether its Cache-Control may be a default of its bucket or server."""
+    may_guess_type: bool = field(default=False, compare=False)
+    """Whether its server replaces the type application/octet-stream by a guess, as SeaweedFS does."""
     tag_history: TagHistory | None = field(default=None, compare=False)
     """The edits of its tags. Only this cluster records them."""
 

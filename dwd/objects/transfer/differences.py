@@ -27,7 +27,7 @@ from dwd.objects.transfer.core.comparison import (
     read_source_etag,
 )
 from dwd.objects.transfer.core.differences import FOREIGN, NOT_ENCRYPTED, Difference, DifferenceKind
-from dwd.objects.transfer.core.marks import drop_default_caching, has_new_headers, read_mark
+from dwd.objects.transfer.core.marks import NO_TYPE, has_new_headers, read_mark, undo_server_defaults
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
@@ -247,8 +247,8 @@ class ObjectComparison:
         if original is None or (original.size and original.etag != source.etag):
             return replace(mismatch, reason="it has changed since it was listed")
         original = replace(original, modified_unix_ms=source.modified_unix_ms)
-        if "cache-control" not in original.headers.system:
-            copy = replace(copy, headers=drop_default_caching(copy))
+        had_caching, had_type = "cache-control" in original.headers.system, original.headers.content_type != NO_TYPE
+        copy = replace(copy, headers=undo_server_defaults(copy, had_caching=had_caching, had_type=had_type))
         if not has_same_headers(original.headers, copy.headers):
             edit = self._history and self._history.judge_edit(original, copy)
             return replace(mismatch, kind=edit or mismatch.kind, reason="it has other headers")

@@ -66,6 +66,7 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
         is_encrypted=ENCRYPTION in headers,
         has_version_id=has_version_id(headers),
         may_add_caching=_is_b2_or_google(headers),
+        may_guess_type="seaweed-x-amz-etag" in headers or headers.get("server", "").startswith("SeaweedFS"),
     )
 
 

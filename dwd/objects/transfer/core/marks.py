@@ -25,6 +25,8 @@ from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.transfer.core.comparison import MARK, MODIFIED, add_user_metadata, read_source_etag
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
+NO_TYPE = "application/octet-stream"
+
 
 class Marking(Enum):
     NONE = auto()
@@ -54,7 +56,9 @@ def read_mark(target: RemoteObject) -> int | None:
 def has_new_headers(copy: RemoteObject) -> bool:
     """Returns whether the mark shows that the copy was written with other headers. A removed one does not count."""
     _, _, digests = _split_mark(copy)
-    return bool(digests) and not _digest_headers(drop_default_caching(copy)) <= digests
+    had_type = _digest("standard", {"content-type": NO_TYPE}) not in digests
+    headers = undo_server_defaults(copy, had_caching=False, had_type=had_type)
+    return bool(digests) and not _digest_headers(headers) <= digests
 
 
 def has_new_tags(copy: RemoteObject) -> bool:
@@ -63,10 +67,12 @@ def has_new_tags(copy: RemoteObject) -> bool:
     return bool(digests and copy.headers.tags) and _digest_tags(copy.headers.tags) not in digests
 
 
-def drop_default_caching(copy: RemoteObject) -> ObjectHeaders:
-    """Returns the copy's headers, without a Cache-Control that its server may have added."""
-    system = {name: value for name, value in copy.headers.system.items() if name != "cache-control"}
-    return replace(copy.headers, system=system) if copy.may_add_caching else copy.headers
+def undo_server_defaults(copy: RemoteObject, *, had_caching: bool, had_type: bool) -> ObjectHeaders:
+    """Returns the copy's headers without what its server may have filled in, because it was written without it."""
+    headers = copy.headers
+    if copy.may_add_caching and not had_caching:
+        headers = replace(headers, system={k: v for k, v in headers.system.items() if k != "cache-control"})
+    return replace(headers, content_type=NO_TYPE) if copy.may_guess_type and not had_type else headers
 
 
 def _split_mark(copy: RemoteObject) -> tuple[str, str, set[str]]:
