@@ -187,6 +187,73 @@ def _agree(node: Node, target: Target, expected) -> bool:
     return True
 
 
+def test_edits_are_held_back_and_what_servers_format_anew_is_not(node, open_targets) -> None:
+    targets = open_targets("minio", "aws", "b2", "seaweedfs", "garage")
+    odd = {"ContentType": "Text/HTML;charset=UTF-8", "CacheControl": "max-age=5,public", "Expires": "2031-01-01"}
+    odd |= {"ContentDisposition": 'inline; filename="a b"', "ContentLanguage": "de", "Tagging": "a%20b=c%2Bd&e="}
+    odd |= {"Metadata": {"Under_Score": "a b", "empty": "", "word": "=?UTF-8?B?w6Q=?="}}
+    kinds = {"odd": odd, "plain.png": {}, "retagged": {"Tagging": "a=b"}, "headers": {}, "tags": {}}
+    scanned = {"TagSet": [{"Key": "scan", "Value": "clean"}]}
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        writers = Writers(here := client_at(node.s3_settings(), f"http://{node.s3}"), targets)
+        here.create_bucket(Bucket="data")
+
+        def write_all(content: bytes) -> None:
+            for key, options in kinds.items():
+                here.put_object(Bucket="data", Key=key, Body=content, **options)
+                writers.ours[key] = content
+
+        write_all(b"<html>first")
+        for target in targets:
+            start_mirror(node, target)
+        assert node.dwctl("job", "show", targets[0].job).good().json["estimates"][0] == "5 objects, 55 B now"
+        wait_for_health(node, "in sync")
+        here.put_object_tagging(Bucket="data", Key="retagged", Tagging=scanned)
+        for target in targets:
+            place = {"Bucket": target.bucket, "Key": "headers"}
+            edit = {"Metadata": target.s3.head_object(**place)["Metadata"], "CacheControl": "no-store"}
+            target.s3.put_object(**place, Body=b"<html>first", **edit)
+            target.theirs["headers"] = b"<html>first"
+            if target.has_tags:
+                until("the tag arrives", lambda t=target: _has_tags(t, "retagged", scanned["TagSet"]))
+                target.s3.put_object_tagging(Bucket=target.bucket, Key="tags", Tagging=scanned)
+                target.theirs["tags"] = b"<html>first"
+        write_all(b"the second")
+        wait_for_health(node, "foreign writes")
+        writers.wait_until_settled()
+        for target in targets:
+            assert list_differences(node, target.job) == dict.fromkeys(target.theirs, "changed_both"), target.name
+
+
+def _has_tags(target: Target, key: str, tags: list[dict[str, str]]) -> bool:
+    return target.s3.get_object_tagging(Bucket=target.bucket, Key=key)["TagSet"] == tags
+
+
+def test_source_that_was_made_again_deletes_nothing(node, open_targets) -> None:
+    (source,) = open_targets("minio")
+    there, far = source.s3, source.bucket
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        here = client_at(node.s3_settings(), f"http://{node.s3}")
+        here.create_bucket(Bucket="data")
+        there.put_object(Bucket=far, Key="first", Body=b"1")
+        node.dwctl("remote", "add", "minio", "--endpoint", source.front.endpoint).good()
+        node.dwctl(
+            "bucket", "mirror", f"s3://{far}", "data", "--remote=minio", "--every=10s", "--delete", "--yes"
+        ).good()
+        wait_for_health(node, "in sync")
+        there.put_object(Bucket=far, Key="second", Body=b"2")
+        there.delete_object(Bucket=far, Key="first")
+        until("the same bucket may replace all", lambda: not find_wrong_keys(here, "data", {"second": b"2"}))
+        there.delete_object(Bucket=far, Key="second")
+        there.delete_bucket(Bucket=far)
+        there.create_bucket(Bucket=far)
+        there.put_object(Bucket=far, Key="third", Body=b"3")
+        wait_for_health(node, "incomplete")
+        assert read_all(here, "data") == {"second": b"2", "third": b"3"}
+
+
 def test_applications_switch_to_the_target_and_return_and_one_command_decides_the_rest(node, open_targets) -> None:
     (target,) = open_targets("minio")
     there, far = target.s3, target.bucket
@@ -240,6 +307,10 @@ def test_cluster_file_starts_a_mirror_and_lasting_work_checks_its_keys_and_class
         recipient = node.dwctl("backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
         node.dwctl("backup", "repo", "add", "vault", f"minio:{far}/r", "--recipient", recipient, cheap).good()
         node.dwctl("backup", "policy", "set", "all", "--repo", "vault", "--bucket", "data").good()
+        _, first, month = node.dwctl("backup", "run", "all", "--dry-run").good().json["estimates"]
+        assert first.startswith("for a full backup, minio bills about")
+        assert "100 KiB sent" in first
+        assert "3.3 MiB fetched" in month
         node.dwctl("backup", "run", "all").good()
         here.put_object(Bucket="data", Key="cold", Body=random.Random(SEED).randbytes(2 * MIB), StorageClass="GLACIER")
 

@@ -193,7 +193,7 @@ class ObjectComparison:
         if target.etag == listed.etag:  # only listings have milliseconds
             target = replace(target, modified_unix_ms=listed.modified_unix_ms)
         history = self._history if self._history and self._history.needs_lookup(target) else None
-        mismatch, foreign = replace(suspected, target=target), history and history.judge_write(source, target)
+        mismatch, foreign = replace(suspected, target=target), history.judge_write(source, target) if history else None
         if source is None:
             return replace(mismatch, kind=foreign or await self._judge_by_mark(mismatch, target) or mismatch.kind)
         if compare_head(source, target) is SyncAction.SAME:

@@ -19,6 +19,7 @@ from enum import Enum
 from dwd.base.numbers import parse_number
 from dwd.objects.core.checksums import is_md5_etag
 from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
 MODIFIED = "mtime"
@@ -72,9 +73,13 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
 def has_same_headers(source: ObjectHeaders, copy: ObjectHeaders) -> bool:
     """Compares the headers and user metadata of two HEAD responses, without the entries that transfers add."""
     added = {SOURCE_ETAG, MARK} if MODIFIED in source.user and MODIFIED in copy.user else {SOURCE_ETAG, MARK, MODIFIED}
-    names = (source.user.keys() | copy.user.keys()) - added
-    is_alike = (source.content_type, dict(source.system)) == (copy.content_type, dict(copy.system))
-    return is_alike and all(source.user.get(name) == copy.user.get(name) for name in names)
+
+    def decode(entries: Mapping[str, str]) -> dict[str, str]:
+        """Only a remote's values have been decoded already, and SeaweedFS drops empty ones."""
+        return {name: decode_header_text(value) for name, value in entries.items() if value and name not in added}
+
+    is_alike = (source.content_type, decode(source.system)) == (copy.content_type, decode(copy.system))
+    return is_alike and decode(source.user) == decode(copy.user)
 
 
 def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
