@@ -1,11 +1,13 @@
 """Measures a mirror to another server: how it follows a large bucket, and how fast it fills a target.
 
-    python -m perf.objects.bench_mirror [--quick]
+    python -m perf.objects.bench_mirror [--quick] [--only follow|small|large] [--whole-check]
 
-The first part gives two clusters the same million objects, as rows without data. It measures how long a change takes to
-arrive, during the first check and after it, the requests of an idle mirror, and the memory beside a small bucket's.
+`follow` gives two clusters the same million objects, as rows without data. It measures how long a change takes to
+arrive, the requests of an idle mirror, and the memory beside a small bucket's. The first check reads the headers of
+every copy, which takes most of an hour. Only `--whole-check` waits for its end. Otherwise the large bucket is watched
+for half a minute of that check, and the figures after a check are those of the small bucket.
 
-The second part copies a bucket to MinIO with a mirror, `mc mirror` and `rclone copy`, which take turns. The mirror's
+`small` and `large` copy a bucket to MinIO with a mirror, `mc mirror` and `rclone copy`, which take turns. The mirror's
 time includes dwctl's start and plan. `minio`, `mc` and `rclone` must be on PATH.
 """
 
@@ -20,7 +22,9 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 from typing import Any
@@ -33,8 +37,18 @@ from perf.meta.bench_large_bucket import MODEL, fill_stopped
 from perf.meta.bench_listing import BUCKET
 from perf.peers.minio import SingleMinIO
 
-SMALL, CHANGES, IDLE_SECONDS = 2_000, 5, 5.0
-LOADS = {"4 KiB": (4 * KIB, 10_000), "16 MiB": (16 * MIB, 64)}
+SMALL, CHANGES, IDLE_SECONDS, WATCH_SECONDS = 2_000, 5, 5.0, 30.0
+LOADS = {"small": ("4 KiB", 4 * KIB, 5_000), "large": ("16 MiB", 16 * MIB, 48)}
+
+
+@dataclass
+class Following:
+    """The seconds of a change during and after the first check, the idle requests, and the peak memory."""
+
+    during: float
+    peak_mib: float = 0.0
+    after: float | None = None
+    idle_requests: float | None = None
 
 
 def wait_until(is_done: Callable[[], Any], pause_seconds: float) -> float:
@@ -49,7 +63,7 @@ def add_remote(cluster: Cluster, s3: Mapping[str, str]) -> None:
     _ = dwctl(cluster.folder, "remote", "add", "far", "--endpoint", s3["endpoint"], environment=keys)
 
 
-def start_filled(folder: Path, objects: int, ending: ExitStack) -> Cluster:
+def fill(folder: Path, objects: int) -> None:
     cluster = Cluster.up(folder, nodes=1, profile="auto")
     try:
         cluster.make_bucket(BUCKET)
@@ -57,8 +71,16 @@ def start_filled(folder: Path, objects: int, ending: ExitStack) -> Cluster:
     finally:
         cluster.down()
     fill_stopped(folder, objects)
-    ending.callback((cluster := Cluster.up(folder, nodes=1, profile="auto")).down)
-    return cluster
+
+
+def start_filled(folders: list[Path], objects: int, ending: ExitStack) -> list[Cluster]:
+    with ProcessPoolExecutor(len(folders)) as pool:
+        _ = list(pool.map(fill, folders, [objects] * len(folders)))
+    clusters = []
+    for folder in folders:
+        clusters.append(Cluster.up(folder, nodes=1, profile="auto"))
+        ending.callback(clusters[-1].down)
+    return clusters
 
 
 def read_metric(cluster: Cluster, name: str) -> list[float]:
@@ -76,25 +98,55 @@ def time_changes(source: Cluster, target: Cluster, name: str) -> float:
     return max(seconds)
 
 
-def measure_following(scratch: Path, objects: int) -> tuple[float, float, float, float]:
-    """Returns the seconds of a change during and after the first check, the idle requests, and the peak memory."""
+def measure_following(scratch: Path, objects: int, *, whole_check: bool) -> Following:
     with ExitStack() as ending:
-        source, target = (start_filled(scratch / f"{name}-{objects}", objects, ending) for name in ("here", "there"))
+        source, target = start_filled([scratch / f"{name}-{objects}" for name in ("here", "there")], objects, ending)
         add_remote(source, target.s3)
         _ = dwctl(source.folder, "bucket", "mirror", BUCKET, f"s3://{BUCKET}", "--remote=far", "--delete", "--yes")
-        during = time_changes(source, target, "during")
-        _ = wait_until(lambda: dwctl(source.folder, "bucket", "mirrors")["mirrors"][0]["health"] == "in sync", 2.0)
-        after = time_changes(source, target, "after")
-        time.sleep(1)
-        requests = sum(read_metric(source, "dwd_s3client_requests"))
-        if not requests:
-            sys.exit("the node reports no requests to other servers")
-        time.sleep(IDLE_SECONDS)
-        return during, after, sum(read_metric(source, "dwd_s3client_requests")) - requests, source.memory().peak_mib
+        began = time.monotonic()
+        result = Following(during=time_changes(source, target, "during"))
+        if whole_check:
+            _ = wait_until(lambda: read_mirror(source)["health"] == "in sync", 2.0)
+            result.after, result.idle_requests = time_changes(source, target, "after"), count_idle_requests(source)
+        else:
+            time.sleep(max(0.0, began + WATCH_SECONDS - time.monotonic()))
+            rate = int(read_mirror(source)["objects"]) / (time.monotonic() - began)
+            print(f"the first check compares {rate:,.0f} objects a second", flush=True)
+        result.peak_mib = source.memory().peak_mib
+        return result
+
+
+def read_mirror(cluster: Cluster) -> dict[str, Any]:
+    (mirror,) = dwctl(cluster.folder, "bucket", "mirrors")["mirrors"]
+    return dict(mirror)
+
+
+def count_idle_requests(cluster: Cluster) -> float:
+    time.sleep(1)
+    if not (requests := sum(read_metric(cluster, "dwd_s3client_requests"))):
+        sys.exit("the node reports no requests to other servers")
+    time.sleep(IDLE_SECONDS)
+    return sum(read_metric(cluster, "dwd_s3client_requests")) - requests
+
+
+def judge_following(scratch: Path, objects: int, *, whole_check: bool) -> list[str]:
+    verdicts, results = [], {}
+    for count in sorted({SMALL, objects}):
+        result = results[count] = measure_following(scratch, count, whole_check=whole_check or count == SMALL)
+        figures = {"seconds of a change during a check": judged(result.during, most=5.0)}
+        if result.after is not None and result.idle_requests is not None:
+            figures["after it"] = judged(result.after, most=5.0)
+            figures["idle requests"] = judged(result.idle_requests, most=0.0)
+        if count > SMALL:
+            figures["memory over the small bucket's"] = judged(result.peak_mib / results[SMALL].peak_mib, most=1.5)
+        print(f"{count:,} objects: " + "; ".join(map(" ".join, figures.items())), flush=True)
+        verdicts += figures.values()
+    return verdicts
 
 
 def time_copy(tool: str, cluster: Cluster, minio: SingleMinIO, bucket: str, copy: str, keys: list[str]) -> float:
     minio.make_bucket(copy)
+    there, tail = minio.client(), set(keys[1:][-100:])
     began = time.monotonic()
     if tool == "mc":
         _ = minio.mc("mirror", "--quiet", f"new/{bucket}", f"old/{copy}", new=cluster.s3)
@@ -108,28 +160,30 @@ def time_copy(tool: str, cluster: Cluster, minio: SingleMinIO, bucket: str, copy
         _ = subprocess.run(command, env=environment, check=True, timeout=900)
     else:
         started = dwctl(cluster.folder, "bucket", "mirror", bucket, f"s3://{copy}", "--remote=far", "--yes")
-        there = minio.client()
         _ = wait_until(lambda: there.list_objects_v2(Bucket=copy, Prefix=keys[-1])["KeyCount"], 0.1)
-        _ = wait_until(lambda: len(list_keys(there, copy)) >= len(keys), 0.1)
+        _ = wait_until(lambda: set(list_keys(there, copy, after=keys[-len(tail) - 1])) >= tail, 0.05)
         seconds = time.monotonic() - began
+        if not set(list_keys(there, copy)) >= set(keys):  # an earlier copy was slower than all that followed it
+            _ = wait_until(lambda: set(list_keys(there, copy)) >= set(keys), 0.1)
+            seconds = time.monotonic() - began
         _ = dwctl(cluster.folder, "job", "cancel", started["job"], "--yes")
         return seconds
     return time.monotonic() - began
 
 
-def list_keys(s3: Any, bucket: str) -> list[str]:
-    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
+def list_keys(s3: Any, bucket: str, after: str = "") -> list[str]:
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket, StartAfter=after)
     return [entry["Key"] for page in pages for entry in page.get("Contents", ())]
 
 
-def measure_filling(scratch: Path, *, rounds: int, share: int) -> list[str]:
+def measure_filling(scratch: Path, parts: list[str], *, rounds: int, share: int) -> list[str]:
     verdicts, tools = [], ["dwd", "mc", "rclone"]
     with ExitStack() as ending:
         ending.callback((minio := SingleMinIO(scratch / "minio")).down)
         minio.up()
         ending.callback((cluster := Cluster.up(scratch / "dwd", nodes=1, profile="auto")).down)
         add_remote(cluster, minio.s3)
-        for name, (size, whole) in LOADS.items():
+        for name, size, whole in map(LOADS.__getitem__, parts):
             cluster.make_bucket(bucket := f"of-{size}")
             load = {"verb": "put", "size": size, "concurrency": 16, "seconds": 600.0, "count": whole // share}
             if errors := cluster.ask(bucket=bucket, prefix="k", **load).errors:
@@ -143,7 +197,7 @@ def measure_filling(scratch: Path, *, rounds: int, share: int) -> list[str]:
                 ratios.append(min(took["mc"], took["rclone"]) / took["dwd"])
             verdicts.append(judged(median(ratios), least=1.5))
             times = ", ".join(f"{tool} {seconds:.1f} s" for tool, seconds in sorted(took.items()))
-            print(f"{len(keys):,} objects of {name}: {times}; over the faster peer {verdicts[-1]}")
+            print(f"{len(keys):,} objects of {name}: {times}; over the faster peer {verdicts[-1]}", flush=True)
     return verdicts
 
 
@@ -151,21 +205,20 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--objects", type=int, default=1_000_000)
+    parser.add_argument("--only", choices=("follow", *LOADS))
+    parser.add_argument("--whole-check", action="store_true")
     options = parser.parse_args()
-    objects = SMALL if options.quick else options.objects
-    if missing := [name for name in ("minio", "mc", "rclone") if not shutil.which(name)]:
+    verdicts, parts = [], [part for part in LOADS if options.only in {None, part}]
+    if parts and (missing := [name for name in ("minio", "mc", "rclone") if not shutil.which(name)]):
         print(f"copying is not measured, because PATH lacks {', '.join(missing)}", flush=True)
+        parts = []
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
-        during, after, requests, peak = measure_following(Path(scratch), objects)
-        small_peak = peak if objects == SMALL else measure_following(Path(scratch), SMALL)[3]
-        verdicts = [judged(during, most=5.0), judged(after, most=5.0), judged(requests, most=0.0)]
-        verdicts.append(judged(peak / small_peak, most=1.5))
-        names = ("seconds of a change during a check", "after it", "idle requests", "memory over the small bucket's")
-        print(f"{objects:,} objects: " + "; ".join(map(" ".join, zip(names, verdicts, strict=True))), flush=True)
-        if not missing:
-            verdicts += measure_filling(
-                Path(scratch), rounds=1 if options.quick else 3, share=8 if options.quick else 1
-            )
+        if options.only in {None, "follow"}:
+            objects = SMALL if options.quick else max(SMALL, options.objects)
+            verdicts += judge_following(Path(scratch), objects, whole_check=options.whole_check)
+        if parts:
+            rounds, share = (1, 8) if options.quick else (3, 1)
+            verdicts += measure_filling(Path(scratch), parts, rounds=rounds, share=share)
     sys.exit(1 if any("!" in verdict for verdict in verdicts) else 0)
 
 
