@@ -1,10 +1,10 @@
 """Measures a mirror to another server: how it follows a large bucket, and how fast it fills a target.
 
-    python -m perf.objects.bench_mirror [--quick] [--only follow|small|large] [--whole-check]
+    python -m perf.objects.bench_mirror [--quick] [--only follow|small|large] [--whole-check] [--rounds N]
 
 `follow` gives two clusters the same million objects, as rows without data. It measures how long a change takes to
 arrive, the requests of an idle mirror, and the memory beside a small bucket's. The first check reads the headers of
-every copy, which takes most of an hour. Only `--whole-check` waits for its end. Otherwise the large bucket is watched
+every copy, which may take hours. Only `--whole-check` waits for its end. Otherwise the large bucket is watched
 for half a minute of that check, and the figures after a check are those of the small bucket.
 
 `small` and `large` copy a bucket to MinIO with a mirror, `mc mirror` and `rclone copy`, which take turns. The mirror's
@@ -207,6 +207,7 @@ def main() -> None:
     parser.add_argument("--objects", type=int, default=1_000_000)
     parser.add_argument("--only", choices=("follow", *LOADS))
     parser.add_argument("--whole-check", action="store_true")
+    parser.add_argument("--rounds", type=int, default=1)
     options = parser.parse_args()
     verdicts, parts = [], [part for part in LOADS if options.only in {None, part}]
     if parts and (missing := [name for name in ("minio", "mc", "rclone") if not shutil.which(name)]):
@@ -217,8 +218,7 @@ def main() -> None:
             objects = SMALL if options.quick else max(SMALL, options.objects)
             verdicts += judge_following(Path(scratch), objects, whole_check=options.whole_check)
         if parts:
-            rounds, share = (1, 8) if options.quick else (3, 1)
-            verdicts += measure_filling(Path(scratch), parts, rounds=rounds, share=share)
+            verdicts += measure_filling(Path(scratch), parts, rounds=options.rounds, share=8 if options.quick else 1)
     sys.exit(1 if any("!" in verdict for verdict in verdicts) else 0)
 
 
