@@ -17,7 +17,8 @@ from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, V
 from dwd.base.errors import DwError
 from dwd.base.trends import SAMPLES_MIN, decline_per_second
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
-from dwd.cluster.decommission.rpc.node_reports import identify_file_system
+from dwd.cluster.decommission.core.facts import sum_spaces
+from dwd.cluster.decommission.rpc.node_reports import decode_space, identify_file_system
 
 LISTED_MAX = 5
 EVENTS_MAX = 6
@@ -111,8 +112,8 @@ async def _load_capacity(view: View) -> Values:
     serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
     devices = [device for device in serving if device.total_bytes]
     file_systems = {identify_file_system(device): device for device in devices}.values()
-    total = sum(device.total_bytes for device in file_systems)
-    free = sum(device.free_bytes for device in file_systems) + sum(device.trash_bytes for device in devices)
+    space = sum_spaces(list(map(decode_space, devices)))
+    total, free = space.total, space.free
     fullest = min(
         devices, key=lambda device: (device.free_bytes + device.trash_bytes) / device.total_bytes, default=None
     )

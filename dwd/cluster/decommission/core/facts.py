@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field
 
 from dwd.base.disk_sets import DiskSet
@@ -67,11 +67,23 @@ class Space:
     is_rotating: bool = False
     file_system: tuple[object, ...] = ()
     """Equal for devices that share their free space, and empty if unknown."""
+    dataset: object = None
+    """Tells apart the datasets of a ZFS pool, each of which reports only its own use."""
+    trash: int = 0
+    """The part of `free` that this device's trash takes."""
 
     @property
     def room(self) -> int:
         """The bytes that clients can still write."""
         return max(0, self.free - self.reserve)
+
+
+def sum_spaces(spaces: Sequence[Space]) -> Space:
+    """Returns the `free` and `total` bytes of all devices. What they share counts once."""
+    shared = [(space.file_system or number, space) for number, space in enumerate(spaces)]
+    unwritten = sum({key: space.free - space.trash for key, space in shared}.values())
+    written = sum({(key, space.dataset): space.total - space.free + space.trash for key, space in shared}.values())
+    return Space(free=unwritten + sum(space.trash for space in spaces), total=unwritten + written)
 
 
 @frozen

@@ -79,19 +79,25 @@ def decode_spaces(replies: Iterable[pb.NodeStatusReply], *, only_readable: bool)
     A hung device reports its last known values.
     """
     return {
-        DeviceId(parse_hex_id(device.id)): Space(
-            free=device.free_bytes + device.trash_bytes,
-            total=device.total_bytes,
-            used=device.used_bytes - device.trash_bytes,
-            reserve=device.reserve_bytes if device.state == "active" else device.free_bytes,
-            disks=_decode_disk_sets(device.disks),
-            is_rotating=device.rotating,
-            file_system=identify_file_system(device),
-        )
+        DeviceId(parse_hex_id(device.id)): decode_space(device)
         for reply in replies
         for device in reply.devices
         if device.total_bytes and (device.state in READABLE or not only_readable)
     }
+
+
+def decode_space(device: pb.DeviceInfo) -> Space:
+    return Space(
+        free=device.free_bytes + device.trash_bytes,
+        total=device.total_bytes,
+        used=device.used_bytes - device.trash_bytes,
+        reserve=device.reserve_bytes if device.state == "active" else device.free_bytes,
+        disks=_decode_disk_sets(device.disks),
+        is_rotating=device.rotating,
+        file_system=identify_file_system(device),
+        dataset=device.file_system_id or device.id,
+        trash=device.trash_bytes,
+    )
 
 
 def encode_disk_sets(sets: Iterable[DiskSet]) -> list[pb.DiskSet]:

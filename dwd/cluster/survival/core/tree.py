@@ -5,14 +5,14 @@ Each domain shows its health, its used space, the outcome of its loss, and the r
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import field
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import natural_sort_key
-from dwd.cluster.decommission.core.facts import Space
+from dwd.cluster.decommission.core.facts import Space, sum_spaces
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -35,8 +35,8 @@ class Branch:
     health: str
     notes: tuple[str, ...] = ()
     """Administrative states, such as "draining", "maintenance" or "failed over"."""
-    spaces: Mapping[object, Space]
-    """The space of each file system, so that one which several devices share counts once."""
+    spaces: tuple[Space, ...]
+    """The space of each device."""
     cost: Cost
     verdict: Verdict = field(default_factory=Verdict)
     """The outcome of losing the domain. A device is lost with everything on its disk."""
@@ -44,11 +44,11 @@ class Branch:
 
     @property
     def used_bytes(self) -> int:
-        return sum(space.total - space.free for space in self.spaces.values())
+        return self.total_bytes - sum_spaces(self.spaces).free
 
     @property
     def total_bytes(self) -> int:
-        return sum(space.total for space in self.spaces.values())
+        return sum_spaces(self.spaces).total
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Branch]]:
         """Yields this branch and then all below it, each with its depth."""
@@ -139,7 +139,7 @@ class _TreeBuilder:
             name=hex_id(row.device),
             health=DOWN if down else alive,
             notes=notes,
-            spaces={space.file_system or row.device: space} if space else {},
+            spaces=(space,) if space else (),
             cost=self._analysis.compute_margin_after_loss(Goal.DEVICE, row.device),
             verdict=self._judge_disk(row.device),
         )
@@ -151,8 +151,8 @@ class _TreeBuilder:
         return self._disk_verdicts[loss]
 
 
-def _merge_spaces(branches: Iterable[Branch]) -> dict[object, Space]:
-    return {file_system: space for branch in branches for file_system, space in branch.spaces.items()}
+def _merge_spaces(branches: Iterable[Branch]) -> tuple[Space, ...]:
+    return tuple(space for branch in branches for space in branch.spaces)
 
 
 def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost, verdict: Verdict) -> Branch:

@@ -12,6 +12,7 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
 from dwd.base.policy import Goal, Policy
 from dwd.blocks.placement.core.losses import domain_of
 from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.cluster.decommission.core.facts import Space, sum_spaces
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
@@ -94,6 +95,19 @@ async def test_tree_counts_a_file_system_once_although_devices_share_it() -> Non
     shared = {device: replace(space, file_system=("vda", 7)) for device, space in picture.spaces.items()}
     tree = build_domain_tree(replace(picture, spaces=shared))
     assert len({(branch.used_bytes, branch.total_bytes) for _, branch in tree.walk()}) == 1
+
+
+@pytest.mark.parametrize(
+    ("devices", "free", "total"),
+    [
+        ([("tank", 1, 1_000, 100, 0), ("tank", 2, 110, 100, 0)], 100, 1_010),
+        ([("vda", 1, 1_000, 150, 50)] * 3, 250, 1_000),
+        ([("vda", 1, 1_000, 150, 50), ("vdb", 1, 500, 100, 0)], 250, 1_500),
+    ],
+)
+def test_sum_counts_each_dataset_and_trash_and_shared_free_space_once(devices, free, total) -> None:
+    spaces = [Space(file_system=(d[0],), dataset=d[1], total=d[2], free=d[3], trash=d[4]) for d in devices]
+    assert sum_spaces(spaces) == Space(free=free, total=total)
 
 
 @virtual
