@@ -97,7 +97,6 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "access_key": "Only what this access key, API token or job did.",
         "user": "Only what this user did.",
         "unattributed": "`true` also undoes objects' changes whose writer is unknown.",
-        "deletions": "`true` brings back what was deleted, and keeps uploads and edits.",
         "keep_settings": "`true` leaves the bucket's settings alone.",
         "repo": "The repository; default: those of the bucket's backup policies.",
         "no_backup": "`true` uses only versions and the trash.",

@@ -1209,8 +1209,8 @@ groups:
     annotations:
       summary: Most of bucket {{ $labels.bucket }} was deleted after {{ $labels.since }}
       description: A bucket lost more than half of at least 20 objects. The alert lasts a day, or until the objects are back. It does not fire for a bucket that was already emptied twice in the last ten weeks. The objects can be restored only while the trash, old versions or a backup have them.
-      command: dwctl undo {{ $labels.bucket }} --since {{ $labels.since }} --deletions
-      runbook: docs/trash.md#undo-bad-changes
+      command: dwctl trash restore {{ $labels.bucket }} --since {{ $labels.since }}
+      runbook: docs/trash.md#after-an-accident
   - alert: TrashShrinking
     expr: max by (cluster, bucket) (dwd_trash_reach_lost) > 0.5
     keep_firing_for: 10m

@@ -28,7 +28,6 @@ KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps
 TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all of its blocks.")
 THINNED_STATES = _gate(23, "The trash records where it has dropped states of an often rewritten key.")
 USER_RESTORES = _gate(23, "A job can restore a folder with the rights of the user who started it.")
-UNDONE_DELETIONS = _gate(23, "An undo can take back deletions and keep uploads.")
 OLD_VERSION_COUNTS = _gate(23, "Shards count noncurrent versions and delete markers apart from current objects.")
 REMOTE_OPTIONS = _gate(23, "Mirrors can leave out tags, and remotes can use a node's role.")
 NODE_SETTINGS = _gate(23, "The cluster stores node settings and S3 certificates.")

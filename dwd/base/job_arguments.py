@@ -71,9 +71,7 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
     },
     "bucket.mirror": {"outward": _YES, "delete": _YES, "versions": _YES, "no_tags": _YES, "empties": _YES},
     "bucket.profile": {"tier": _normalize_choice, "criticality": _normalize_choice, "fallback": _YES, "convert": _YES},
-    "bucket.undo": dict.fromkeys(
-        ("deletions", "unattributed", "keep_settings", "no_backup", "check", "overwrite"), _TRUE
-    ),
+    "bucket.undo": dict.fromkeys(("unattributed", "keep_settings", "no_backup", "check", "overwrite"), _TRUE),
     "cluster.verify": {"pages": _YES},
     "drill.run": {"scenario": _normalize_choice},
     "failover.node": {"return": _YES},

@@ -292,13 +292,13 @@ def test_emptied_bucket_leads_from_its_alert_to_the_undo(company, name, operator
     follow(operator, "Buckets")
     expect(operator.locator("tr", has_text=name).locator(".num").first).to_have_text("0")
     follow(operator, "Alerts")
-    expect(find(operator, "Plan the undo", "link")).to_be_visible(timeout=120_000)
+    expect(find(operator, "Plan the restore", "link")).to_be_visible(timeout=120_000)
     assert examine(operator, "alerts with a remedy") == []
     with operator.expect_navigation():
         operator.get_by_role("link", name=f"Most of bucket {name}").click()
-    expect(operator.locator("#part-alert")).to_contain_text("confirm the undo")
+    expect(operator.locator("#part-alert")).to_contain_text("confirm the restore")
     assert examine(operator, "alert with a remedy") == []
-    follow(operator, "Plan the undo")
+    follow(operator, "Plan the restore")
     follow(operator, "Start this job", "button")
     until("the objects are back", lambda: company.s3.list_objects_v2(Bucket=name)["KeyCount"] == len(keys))
 

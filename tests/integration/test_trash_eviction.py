@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 import random  # noqa: TID251 - seeded
+import re
 import shlex
 import shutil
 import subprocess
@@ -23,6 +24,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
+from dwd.base.exits import Exit
 from dwd.base.limits import disk_reserve_bytes
 from dwd.base.units import KIB, MIB
 from tests.support.daemons.clients import client_at
@@ -205,7 +207,7 @@ def undo_each_alert(site: Site, s3: Any) -> set[str]:
 
     def list_commands() -> dict[str, list[str]] | None:
         commands = {
-            words[2]: words[1:] for row in site.list_alerts("BucketEmptied") if (words := shlex.split(row["command"]))
+            words[3]: words[1:] for row in site.list_alerts("BucketEmptied") if (words := shlex.split(row["command"]))
         }
         return commands if commands.keys() >= site.emptied.keys() else None
 
@@ -213,14 +215,15 @@ def undo_each_alert(site: Site, s3: Any) -> set[str]:
     assert commands.keys() == site.emptied.keys()
     for bucket, command in commands.items():
         result = site.cluster.dwctl(*command, "--yes")
-        wanted, returned = site.emptied[bucket], read_checksums(site, s3, bucket)
+        exists = any(row["Name"] == bucket for row in s3.list_buckets()["Buckets"])
+        wanted, returned = site.emptied[bucket], read_checksums(site, s3, bucket) if exists else {}
         lost = {key for key in wanted if returned.get(key) != wanted[key]}
         print(f"{command}: {len(lost)} of {len(wanted)} files are lost; exit {result.code}")  # noqa: T201
-        entries = map(json.loads, site.cluster.dwctl("trash", "list", bucket).good().out.splitlines())
+        entries = map(json.loads, site.cluster.dwctl("trash", "list", bucket).exits(0, Exit.NOT_FOUND).out.splitlines())
         assert not lost & {entry["key"] for entry in entries}, "the trash had these"
         if lost or result.code:
             assert result.code, f"the undo hides that {lost} are lost"
-            assert "the undo is incomplete" in result.out + result.err
+            assert re.search(r"trash\.(incomplete|no_match)|no_such_bucket", result.out + result.err), result
             # The alert may also count earlier deletions, which the trash has dropped.
             events = site.cluster.dwctl("events", "--kind", "bucket.trash_evicted").good().out
             assert f"bucket {bucket} dropped" in events, "the undo failed although the trash had everything"

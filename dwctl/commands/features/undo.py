@@ -28,7 +28,6 @@ def undo(
     prefix: Annotated[str, typer.Option(help="Only keys with this prefix, and no settings.")] = "",
     key: Annotated[str | None, typer.Option(help="Only what this access key, API token or job did.")] = None,
     user: Annotated[str | None, typer.Option(help="Only what this user did, or role/NAME or operator/NAME.")] = None,
-    deletions: Annotated[bool, typer.Option("--deletions", help="Bring back what was deleted; keep uploads.")] = False,
     unattributed: Annotated[
         bool, typer.Option("--unattributed", help="Also undo objects' changes whose writer is unknown.")
     ] = False,
@@ -45,10 +44,9 @@ def undo(
 ) -> None:
     """Undo the changes to a bucket since a time, or only those of one access key or user. It uses the trash."""
     switches = {"unattributed": unattributed, "keep_settings": keep_settings, "no_backup": no_backup, "check": check}
-    switches |= {"deletions": deletions, "overwrite": overwrite}
     arguments = drop_empty(bucket=bucket, since=since, prefix=prefix, repo=repo, pace=str(pace))
     arguments |= {name: text for name, text in (("access_key", key), ("user", user)) if text is not None}
-    arguments |= {name: "true" for name, is_set in switches.items() if is_set}
+    arguments |= {name: "true" for name, is_set in (switches | {"overwrite": overwrite}).items() if is_set}
     if not list_keys:
         run_job(client, sink, KIND, arguments, replace(flags, yes=True) if check else flags)
     elif flags.force or not flags.wait or current_invocation().plan:

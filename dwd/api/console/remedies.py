@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import re
-from urllib.parse import parse_qsl
 
 from dwd.api.console.formats import url
 
 _WORD = r"'?(?P<{}>[\w.:+-]+)'?"
 _PAGES: tuple[tuple[str, str, str], ...] = (
-    ("undo {bucket} --since {since} --deletions", "Plan the undo", "jobs/plan?kind=bucket.undo&deletions=true"),
+    ("trash restore {bucket} --since {since}", "Plan the restore", "jobs/plan?kind=trash.restore"),
     ("backup verify {repo} --depth {depth}", "Plan the verification", "jobs/plan?kind=backup.verify"),
     ("backup repo show {name}", "Repository", "backups/repositories"),
     ("(?:backup (?:status|policy list)|drill (?:list|report))", "Backups and drills", "backups"),
@@ -40,7 +39,7 @@ def find_remedies(text: str) -> list[tuple[str, str]]:
     links = []
     for pattern, label, page in _PATTERNS:
         if match := pattern.search(text):
-            (path, _, query), words = page.partition("?"), match.groupdict()
+            (path, _, kind), words = page.partition("?kind="), match.groupdict()
             segments = filter(None, (*path.split("/"), words.pop("name", "")))
-            links.append((label, url(*segments, **dict(parse_qsl(query)), **words)))
+            links.append((label, url(*segments, **{"kind": kind, **words})))
     return links

@@ -18,9 +18,12 @@ EMPTIED = Rule(
     ),
     impact="The objects can be restored only while the trash, old versions or a backup have them.",
     diagnosis="Ask the bucket's owner whether it was intended. The command shows its plan, and asks before it acts.",
-    command="dwctl undo {bucket} --since {since} --deletions",
-    mitigation="If it was not intended, stop the client or disable its key, and confirm the undo.",
-    runbook="docs/trash.md#undo-bad-changes",
+    command="dwctl trash restore {bucket} --since {since}",
+    mitigation=(
+        "If it was not intended, stop the client or disable its key, and confirm the restore. "
+        "If the trash lacks objects, `dwctl undo` can take them from a backup."
+    ),
+    runbook="docs/trash.md#after-an-accident",
     group_by=("bucket",),
     reports_destruction=True,
 )

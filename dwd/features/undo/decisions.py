@@ -114,16 +114,7 @@ class Selection:
             return False
         return self.spec.selects(writer) or (writer == LIFECYCLE_RULE and self.expiry[0] <= stamp < self.expiry[1])
 
-    def may_undo(self, content: ObjectRow | Content) -> bool:
-        """Returns False for an upload, if only deletions are undone."""
-        return content.marker or not self.spec.deletions
-
-    def selects_write(self, content: ObjectRow | Content) -> bool:
-        return self.may_undo(content) and self.selects(content.modified, read_writer(content.headers))
-
     def revert_edits(self, row: ObjectRow) -> Reverted:
-        if self.spec.deletions:
-            return Reverted(row.headers)
         reverted = revert_edits(row.headers, row.lock, self.spec.since, self.selects)
         if self.classes.has_retention_or_hold:
             try:
@@ -226,7 +217,7 @@ class KeyHistory:
     def add_edited(self, row: ObjectRow) -> None:
         reverted = self._selection.revert_edits(row)
         self.has_matched |= reverted.has_matched
-        if self._selection.selects_write(row):
+        if self._selection.selects(row.modified, read_writer(row.headers)):
             return  # the whole version is undone
         self._keeps_edits |= reverted.is_partial
         if reverted.headers != row.headers and len(self._edited) < MISSING_MAX:
@@ -270,13 +261,13 @@ class KeyHistory:
             self._note_change(removal.stamp, removal.by)
             if version.is_null and removal.stamp >= self._selection.spec.since:
                 self._is_thinned = False
-        is_selected = self._selection.may_undo(version.content) and self._note_change(stamp, writer)
+        is_selected = self._note_change(stamp, writer)
         if not is_selected:
             self._collect_missing(version)
         if not self._is_settled:
             if is_selected and version.is_null:
                 self.may_hide_loss |= not self._selection.is_recorded(stamp)
-            if self._deletion and (isinstance(version.record, SavedVersion) or self._selection.spec.deletions):
+            if self._deletion and isinstance(version.record, SavedVersion):
                 self.may_hide_loss |= not self._selection.is_recorded(self._deletion)
             self._advance(version, writer)
         elif is_selected or (removal and not _is_back(version) and self._selection.selects(removal.stamp, removal.by)):
@@ -332,7 +323,7 @@ class KeyHistory:
             self._stop_awaiting()
             if self._is_settled or not (was_awaiting or self._undo_removal(version)):
                 return
-        if self._selection.selects_write(version.content):
+        if self._selection.selects(stamp, writer):
             self._target, self._undoes = None, True
             if version.is_null:
                 self._undone_null, record = stamp, version.record
@@ -343,7 +334,7 @@ class KeyHistory:
             self._awaited = writer
         else:
             self._is_settled = True
-            if self._selection.may_undo(version.content) and self._is_unattributed(stamp, writer):
+            if self._is_unattributed(stamp, writer):
                 self._remark = Outcome.UNATTRIBUTED
 
     def _without_edits(self, version: _Version) -> _Version:
@@ -360,7 +351,7 @@ class KeyHistory:
     def _stop_awaiting(self) -> None:
         """Handles an earlier undo whose source is in no record. A recent one from a backup may be a bad change."""
         awaited, self._awaited, spec = self._awaited, None, self._selection.spec
-        if awaited and awaited.saved >= spec.since and not (self._undoes or spec.deletions):
+        if awaited and awaited.saved >= spec.since and not self._undoes:
             self._target, self._undoes, self._is_doubtful = None, True, not spec.selects(UNKNOWN)
         elif awaited:
             self._is_settled = True

@@ -16,5 +16,5 @@ FEATURE = Feature(
         ),
     ),
     jobs=(JobSpec("bucket.undo", ADMINS, "dwd.features.undo.job:job_kinds", costly_plan=True),),
-    audited_arguments="access_key check deletions keep_settings no_backup overwrite since unattributed user",
+    audited_arguments="access_key check keep_settings no_backup overwrite since unattributed user",
 )

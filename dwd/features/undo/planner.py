@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from contextlib import aclosing
 from dataclasses import replace
 
-from dwd.base import gates, writers
-from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused, VersionRefused
+from dwd.base import writers
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, stamp_ms
+from dwd.base.ids import JobId, Stamp, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant
@@ -243,9 +243,6 @@ async def _read_deleted_row(dr: DrContext, deleted: DeletedBucket) -> BucketRow:
 
 async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     await dr.meta.refresh_view(deadline=dr.deadline())
-    if spec.deletions and dr.meta.version(CONTROL_GROUP) < gates.UNDONE_DELETIONS:
-        hint = "run `dwctl trash restore` with the same --since, or omit --deletions"
-        raise VersionRefused("undo.not_finalized", "the previous release cannot undo only deletions", hint=hint)
     try:
         bucket = await read_current_bucket(dr.objects, spec.bucket, deadline=dr.deadline())
     except NotFound as error:

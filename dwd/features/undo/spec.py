@@ -19,7 +19,7 @@ UNDO_USER = "dwd/undo"
 """The user that an undo records as the writer of its versions."""
 NAME_CHARACTERS_MAX = 255
 _CODE = "undo.arguments"
-_FLAGS = ("deletions", "unattributed", "keep_settings", "no_backup", "check", "overwrite")
+_FLAGS = ("unattributed", "keep_settings", "no_backup", "check", "overwrite")
 _TEXTS = ("bucket", "since", "prefix", "access_key", "user", "repo", "pace")
 
 
@@ -34,7 +34,6 @@ class UndoSpec:
     user: str
     repo: str
     pace: int
-    deletions: bool
     unattributed: bool
     keep_settings: bool
     no_backup: bool
@@ -51,8 +50,7 @@ class UndoSpec:
     def description(self) -> str:
         who = f"key {self.access_key}" if self.access_key else f"user {self.user}" if self.user else "anybody"
         under = f" under {self.prefix!r}" if self.prefix else ""
-        verb = "deleted" if self.deletions else "did"
-        return f"what {who} {verb} in bucket {self.bucket}{under} since {format_instant(stamp_ms(self.since))}"
+        return f"what {who} did in bucket {self.bucket}{under} since {format_instant(stamp_ms(self.since))}"
 
     def describe_no_match(self) -> str:
         options = {"--since": self.since, "--key": self.access_key, "--user": self.user, "--prefix": self.prefix}

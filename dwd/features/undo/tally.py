@@ -17,7 +17,7 @@ _LABELS = {
     Outcome.EDITS_REVERTED: ("get their tags or ACL back", "got their tags or ACL back"),
     Outcome.EDITS_STAY: ("have edits that cannot be reverted, left alone",) * 2,
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
-    Outcome.STAYS_DELETED: ("were also created after --since, left in the trash without --deletions",) * 2,
+    Outcome.STAYS_DELETED: ("were also created after --since, left for `dwctl trash restore`",) * 2,
     Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,
     Outcome.UNRECOVERABLE: ("cannot be recovered, left alone",) * 2,
 }

@@ -236,9 +236,7 @@ def sign_in(store, user="ann", access_key="", prefix=""):
             node=SimpleNamespace(meta=store.meta, clock=CLOCK, jobs=store.parts.jobs, deadline=store.parts.deadline)
         ),
         credential=credential,
-        session=SimpleNamespace(
-            login=SimpleNamespace(keys=Keys(access_key=caller.access_key, secret_key="hidden"))
-        ),
+        session=SimpleNamespace(login=SimpleNamespace(keys=Keys(access_key=caller.access_key, secret_key="hidden"))),
         incoming=SimpleNamespace(request=request),
         limit_creation=lambda: None,
         load_access=lambda: load_bucket_access(context, caller, "photos", deadline=soon()),

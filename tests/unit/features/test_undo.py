@@ -946,14 +946,12 @@ async def test_plan_finds_the_last_change_wherever_it_sorts(plain, monkeypatch, 
 async def test_undo_from_before_the_upload_says_why_nothing_returns(plain):
     for body in (b"good", None):
         await write(plain, OWNER, a=body)
-    assert (
-        "also created after --since, left in the trash without --deletions: 1 ('a')" in (await undo(plain, "1h")).result
-    )
+    assert "also created after --since, left for `dwctl trash restore`: 1 ('a')" in (await undo(plain, "1h")).result
 
 
 @pytest.mark.parametrize("versioning", list(Versioning))
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(2, 10))])
-async def test_undo_of_deletions_and_restore_return_the_last_contents_and_keep_uploads(plain, versioning, seed):
+async def test_restore_from_an_early_time_returns_the_last_contents_and_keeps_uploads(plain, versioning, seed):
     rng, present, deleted = random.Random(seed), {}, {}
 
     async def change(count):
@@ -972,33 +970,11 @@ async def test_undo_of_deletions_and_restore_return_the_last_contents_and_keep_u
     await change(8)
     since = await now()
     deleted.clear()
-    for way in rng.sample(("undo", "undo", "restore", "restore"), 4):
+    for _ in range(3):
         await change(30)
-        if way == "undo":
-            await undo(plain, since, deletions="true")
-        else:
-            assert not (await plain.node.run("trash.restore", bucket="photos", since=since)).error
+        assert not (await plain.node.run("trash.restore", bucket="photos", since=since)).error
         present |= deleted | present
         assert await read_all(plain) == present
-        await undo(plain, since, deletions="true", check="true")
-        assert (await undo(plain, since, deletions="true")).result.startswith("nothing is left")
-
-
-async def test_undo_of_deletions_keeps_edits_of_tags(plain):
-    await write(plain, OWNER, a=b"1")
-    since = await now()
-    await edit(plain, THIEF, "a", tags={"state": "checked"})
-    await undo(plain, since, deletions="true", check="true")
-    await undo(plain, since, check="true", fails=INCOMPLETE)
-
-
-async def test_undo_of_deletions_fails_if_only_an_older_content_is_left(plain):
-    since = await now()
-    for body in (b"old", b"new"):
-        await write(plain, OWNER, a=body)
-    await turn_trash_off(plain)
-    await write(plain, OWNER, a=None)
-    await undo(plain, since, deletions="true", fails=INCOMPLETE)
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, V
 from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
-_OF_UNDO = ("since", "access_key", "user", "deletions", "unattributed", "no_backup", "keep_settings")
+_OF_UNDO = ("since", "access_key", "user", "unattributed", "no_backup", "keep_settings")
 _OF_TRASH = ("exact", "entry", "replace")
 PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions", *_OF_UNDO, *_OF_TRASH)
 """The job arguments that the plan page accepts in its URL. Other pages start a job by linking to that page."""

@@ -369,11 +369,8 @@ async def test_every_alert_says_what_to_do_and_its_links_lead_to_pages(renderer)
         for _, link in find_remedies(command):
             assert html.escape(link) in text
             assert set(re.findall(r"[?&](\w+)=", link)) <= set(page_at(link).query), link
-    assert find_remedies("dwctl undo photos --since 2027-01-06T06:00:00.250Z --deletions") == [
-        (
-            "Plan the undo",
-            "/ui/jobs/plan?kind=bucket.undo&deletions=true&bucket=photos&since=2027-01-06T06%3A00%3A00.250Z",
-        )
+    assert find_remedies("dwctl trash restore photos --since 2027-01-06T06:00:00.250Z") == [
+        ("Plan the restore", "/ui/jobs/plan?kind=trash.restore&bucket=photos&since=2027-01-06T06%3A00%3A00.250Z")
     ]
 
 
