@@ -123,6 +123,7 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "delete": "`yes` also mirrors deletions.",
         "empties": "With `delete`, `yes` lets the first check empty the target if the source is empty.",
         "no_tags": "`yes` leaves out tags, for a target that keeps none.",
+        "no_encryption": "`yes` copies encrypted objects even to a target that cannot encrypt them.",
     },
     "bucket.profile": {
         **BUCKET,

@@ -69,7 +69,7 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
         "in_use": _YES,
         "best_effort": _YES,
     },
-    "bucket.mirror": {"outward": _YES, "delete": _YES, "versions": _YES, "no_tags": _YES, "empties": _YES},
+    "bucket.mirror": dict.fromkeys(("outward", "delete", "versions", "no_tags", "no_encryption", "empties"), _YES),
     "bucket.profile": {"tier": _normalize_choice, "criticality": _normalize_choice, "fallback": _YES, "convert": _YES},
     "bucket.undo": dict.fromkeys(("unattributed", "keep_settings", "no_backup", "check", "overwrite"), _TRUE),
     "cluster.verify": {"pages": _YES},

@@ -41,7 +41,7 @@ class OnSecondServer(RemoteBucketContract):
     """A bucket of its own for each test."""
 
     kind: ClassVar[str]
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED, Feature.SSE_S3}
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH_UNQUOTED, Feature.SSE_S3, Feature.ENCRYPTED}
 
     @pytest.fixture
     async def bucket(self, second: SecondServer) -> AsyncIterator[RemoteBucket]:
@@ -112,7 +112,7 @@ class TestGarage(OnSecondServer):
 @pytest.mark.campaign
 class TestCeph(OnSecondServer):
     kind = "ceph"
-    supports: ClassVar = set(Feature) - {Feature.IF_MATCH, Feature.SSE_S3}
+    supports: ClassVar = set(Feature) - {Feature.IF_MATCH, Feature.SSE_S3, Feature.ENCRYPTED}
     tells_parts: ClassVar = False
 
     async def test_file_is_not_replaced_when_versioning_is_on(self, bucket: HttpBucket, second: SecondServer) -> None:

@@ -92,6 +92,9 @@ def mirror(
     yes: YesFlag = False,
     versions: VersionsFlag = False,
     no_tags: Annotated[bool, typer.Option("--no-tags", help="Leave out tags, for a server that keeps none.")] = False,
+    no_encryption: Annotated[
+        bool, typer.Option("--no-encryption", help="Copy encrypted objects even to a server that cannot encrypt them.")
+    ] = False,
 ) -> None:
     """Continuously mirror a bucket to or from another S3 server.
 
@@ -106,6 +109,7 @@ def mirror(
     arguments |= {"rate": rate, "every": str(parse_duration(every or ("7d" if outward else "10m")))}
     arguments |= {"outward": "yes" if outward else "", "delete": "yes" if delete else ""}
     arguments |= {"versions": "yes" if versions else "", "no_tags": "yes" if no_tags else ""}
+    arguments |= {"no_encryption": "yes" if no_encryption else ""}
     run_job(client, sink, "bucket.mirror", drop_empty(**arguments), JobOptions(dry_run=dry_run, yes=yes, wait=False))
 
 

@@ -313,6 +313,9 @@ class HttpBucket:
     async def keeps_tags(self, key: str) -> bool:
         return Feature.TAGS in await self.probe_features(key)
 
+    async def can_encrypt(self, key: str) -> bool:
+        return bool({Feature.ENCRYPTED, Feature.SSE_S3} & await self.probe_features(key))
+
     async def encrypts_on_request(self, key: str) -> bool:
         return Feature.SSE_S3 in await self.probe_features(key)
 

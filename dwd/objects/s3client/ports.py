@@ -144,6 +144,10 @@ class RemoteBucket(Protocol):
         """Returns whether the server stores tags. If not, uploads leave them out. It may test that next to `key`."""
         ...
 
+    async def can_encrypt(self, key: str) -> bool:
+        """Returns whether the server encrypts uploads, by default or on request. It may test that next to `key`."""
+        ...
+
     async def encrypts_on_request(self, key: str) -> bool:
         """Returns whether the field `kms` of an upload's headers has an effect. It may test that next to `key`."""
         ...

@@ -16,7 +16,7 @@ from typing import Protocol
 from dwd.base.errors import DwError
 from dwd.objects.s3client.core.answers import quote_etag, read_tags
 from dwd.objects.s3client.core.features import PROBE_NAME, Feature, Features
-from dwd.objects.s3client.core.object_facts import ENCRYPTION, SSE_S3, parse_remote_object
+from dwd.objects.s3client.core.object_facts import ENCRYPTION, SSE_S3, is_google, parse_remote_object
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
 from dwd.objects.s3client.executor import Answer, RequestExecutor
@@ -86,7 +86,9 @@ class _Probe:
             with suppress(DwError):  # this feature is informational, so a failure must not block the write
                 if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
                     features.add(Feature.OBJECT_LOCK)
-            if not self._is_encrypted and await self._encrypts_on_request():
+            if self._is_encrypted:
+                features.add(Feature.ENCRYPTED)
+            elif await self._encrypts_on_request():
                 features.add(Feature.SSE_S3)
             return frozenset(features)
         finally:
@@ -161,7 +163,7 @@ class _Probe:
 
     async def _write(self, request: Request) -> None:
         answer = await self._executor.send_command(request)
-        self._is_encrypted |= ENCRYPTION in answer.headers
+        self._is_encrypted |= ENCRYPTION in answer.headers or is_google(answer.headers)  # it always encrypts
         self._note_version(answer)
 
     def _note_version(self, answer: Answer) -> None:

@@ -20,6 +20,7 @@ from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.encryption import EncryptionMode
 from dwd.objects.ports import Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
 from dwd.objects.s3client.versions import HttpVersions
@@ -141,6 +142,11 @@ class BucketOpener:
             objects, size = objects + usage.current, size + usage.bytes - usage.noncurrent_bytes
         return Count(objects=objects, bytes=size, whole=True)
 
+    async def encrypts_here(self, between: BucketPair) -> bool:
+        """Returns whether the local bucket encrypts by default."""
+        bucket = await self._objects.bucket(TRANSFER, between.here, deadline=self.clock.monotonic() + CALL_SECONDS)
+        return bucket.encryption.mode is not EncryptionMode.NONE
+
     async def find_creation_ms(self, between: BucketPair) -> int | None:
         """Returns when the remote bucket was created, or None if the server does not tell."""
         try:
@@ -204,6 +210,9 @@ class PrefixView:
 
     async def keeps_tags(self, key: str) -> bool:
         return await self._whole.keeps_tags(self._root + key)
+
+    async def can_encrypt(self, key: str) -> bool:
+        return await self._whole.can_encrypt(self._root + key)
 
     async def encrypts_on_request(self, key: str) -> bool:
         return await self._whole.encrypts_on_request(self._root + key)

@@ -81,7 +81,7 @@ class Copier:
     `kms` field of its headers, which tells the target to encrypt the copy.
 
     `marking` says whether each copy gets the mark by which a mirror recognizes its own writes. Without `needs_tags`,
-    copies get no tags.
+    copies get no tags. With `needs_encryption`, an encrypted object is not sent to a target that cannot encrypt it.
     """
 
     def __init__(
@@ -94,8 +94,10 @@ class Copier:
         version: str = "",
         marking: Marking = Marking.NONE,
         needs_tags: bool = True,
+        needs_encryption: bool = False,
     ) -> None:
         self._needs_tags = needs_tags
+        self._needs_encryption = needs_encryption
         self._version = version
         self._marking = marking
         self._source = source
@@ -133,7 +135,9 @@ class Copier:
     def _get_upload_name(self, key: str) -> str:
         return upload_name(key, self._version)
 
-    def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+    async def _build_headers(self, info: RemoteObject, listed: RemoteObject) -> ObjectHeaders:
+        if self._needs_encryption and info.is_encrypted and not await self._target.can_encrypt(listed.key):
+            raise Conflict("transfer.no_encryption", "the target would not encrypt it; mirror with --no-encryption")
         headers = info.headers
         if not self._version:
             headers = build_copy_headers(info, modified_unix_ms=listed.modified_unix_ms)
@@ -157,7 +161,7 @@ class Copier:
         async with self._open_source(wanted, None) as reader:
             if wanted.size and not reader.verifies:
                 return False
-            headers = self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
+            headers = await self._build_headers(replace(reader.info, etag=wanted.etag), wanted)
             body = MeteredBody(reader, self._passing, lambda: self._compute_md5(wanted, None, counted=False))
             _ = await self._target.put(wanted.key, body, headers=headers, precondition=precondition)
         if headers.tags:
@@ -246,7 +250,7 @@ class Copier:
         if self._needs_tags:  # no GET of the whole object will mention them
             tags = await confirm_tags(self._source, replace(info, may_hide_tags=True), {})
             info = replace(info, headers=replace(info.headers, tags=tags))
-        upload = await self._target.begin_upload(wanted.key, headers=self._build_headers(info, wanted))
+        upload = await self._target.begin_upload(wanted.key, headers=await self._build_headers(info, wanted))
         self._uploads[self._get_upload_name(wanted.key)] = OpenUpload(
             key=wanted.key, etag=wanted.etag, upload=upload, part_bytes=part_bytes, version=self._version
         )

@@ -116,11 +116,13 @@ class ObjectComparison:
         history: TargetHistory | None = None,
         scrutinize: Callable[[RemoteObject, RemoteObject], Scrutiny] = lambda *_: Scrutiny.METADATA,
         compares_tags: bool = True,
+        needs_encryption: bool = False,
         adopts: bool = False,
     ) -> None:
         self._source, self._target, self._prefix = source, target, prefix
         self._replaces_newer, self._deletes, self._history = replaces_newer, deletes, history
         self._scrutinize, self._compares_tags, self._adopts = scrutinize, compares_tags, adopts
+        self._needs_encryption = needs_encryption
         self.reads_target = deletes
         """Whether `compare_page` also lists the keys that only the target has."""
 
@@ -253,9 +255,15 @@ class ObjectComparison:
             edit = self._history and self._history.judge_edit(original, copy)
             return replace(mismatch, kind=edit or mismatch.kind, reason="it has other headers")
         retagged = await self._compare_tags(mismatch, original, copy) if self._compares_tags else None
-        if original.is_encrypted and not copy.is_encrypted and await self._target.encrypts_on_request(copy.key):
+        if original.is_encrypted and not copy.is_encrypted and await self._must_encrypt(copy.key):
             return replace(retagged or replace(mismatch, reason=NOT_ENCRYPTED), lacks_encryption=True)
         return retagged
+
+    async def _must_encrypt(self, key: str) -> bool:
+        """Returns whether it is a difference that a copy shows no encryption. Some servers encrypt silently."""
+        if await self._target.encrypts_on_request(key):
+            return True
+        return self._needs_encryption and not await self._target.can_encrypt(key)
 
     async def _compare_tags(self, mismatch: Mismatch, original: RemoteObject, copy: RemoteObject) -> Mismatch | None:
         tags = await confirm_tags(self._source, original, copy.headers.tags)

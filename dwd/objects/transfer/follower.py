@@ -340,7 +340,9 @@ class Follower:
 
     async def _create_sweep(self) -> MirrorSweep:
         sides, spec = await self._open_sides(), replace(self._spec, empties=self._may_empty())
-        marking = Marking.FULL if self._records.marks_all_copies() else Marking.WITHOUT_DIGESTS
+        marking = Marking.FULL
+        if not self._records.marks_all_copies():  # no mirror can have `--no-encryption` until the upgrade has ended
+            marking, spec = Marking.WITHOUT_DIGESTS, replace(spec, encryption=False)
         return MirrorSweep(self._job, sides, self._status.tally, spec, ledger=self, rate=self._rate, marking=marking)
 
     def _may_empty(self) -> bool:

@@ -72,6 +72,7 @@ class MirrorKind:
         _ = await read_first_page(target, prefix=spec.between.prefix, after="")  # checks that it can be listed
         warnings = await self._guard.check(spec) if self._guard else ()
         await self._check_tags(spec, source, target)
+        await self._check_encryption(spec, target)
         if spec.empties:
             self._records.require_gate("a mirror that empties its target", gates.REMOTE_OPTIONS)
         if spec.versions:
@@ -148,6 +149,7 @@ class MirrorKind:
             deletes=spec.deletes,
             history=await self._records.find_current_history(spec) if row else None,
             compares_tags=spec.tags,
+            needs_encryption=spec.encryption,
         )
         if row and (row.state is JobState.PAUSED or (await self._records.read_findings(job)).foreign):
             comparison.reads_target = True
@@ -189,6 +191,18 @@ class MirrorKind:
                 if (found := await source.find(entry.key)) and found.headers.tags:
                     message = f"{spec.between.url} keeps no tags, but objects in bucket {spec.between.here} have some"
                     raise InvalidArgument("transfer.no_tags", message, hint="pass --no-tags to leave them out")
+
+    async def _check_encryption(self, spec: MirrorSpec, target: RemoteBucket) -> None:
+        """Raises InvalidArgument if the source encrypts by default, and the target cannot. Only a write shows that."""
+        pair = spec.between
+        if not spec.encryption:
+            self._records.require_gate("a mirror without encryption", gates.REMOTE_OPTIONS)
+        elif spec.outward and await self._places.encrypts_here(pair) and not await target.can_encrypt(pair.prefix):
+            raise InvalidArgument(
+                "transfer.no_encryption",
+                f"bucket {pair.here} is encrypted, but a test write to {pair.url} showed no encryption",
+                hint="enable default encryption there and repeat `dwctl remote add`, or pass --no-encryption",
+            )
 
     async def _open_for_pass(self, spec: MirrorSpec, job: JobId) -> tuple[RemoteBucket, RemoteBucket]:
         """Opens the source, and the target without the keys that belong to other jobs."""

@@ -13,6 +13,7 @@ from dwd.objects.transfer.bucket_pair import BucketPair, read_flag, read_pair
 NAME = "bucket.mirror"
 EVERY_SECONDS_MIN = 10
 EVERY_SECONDS_MAX = 7 * DAY_SECONDS
+_OPTIONS = frozenset({"outward", "every", "delete", "versions", "no_tags", "no_encryption", "empties"})
 
 
 @frozen
@@ -26,13 +27,15 @@ class MirrorSpec:
     versions: bool = False
     tags: bool = True
     """Whether the copies must have their source's tags."""
+    encryption: bool = True
+    """Whether the copies of encrypted objects must be encrypted."""
     empties: bool = False
     """Whether the first check deletes although the source is empty."""
 
 
 def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
     """Parses a mirror's arguments. Raises InvalidArgument."""
-    between = read_pair(NAME, arguments, frozenset({"outward", "every", "delete", "versions", "no_tags", "empties"}))
+    between = read_pair(NAME, arguments, _OPTIONS)
     every = parse_number(arguments.get("every", ""))
     if every is None or not EVERY_SECONDS_MIN <= every <= EVERY_SECONDS_MAX:
         message = f"the mirror interval must be {EVERY_SECONDS_MIN} to {EVERY_SECONDS_MAX} s"
@@ -47,6 +50,9 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
         raise InvalidArgument("transfer.arguments", message, hint="omit `--versions`")
     if not (outward or tags):
         raise InvalidArgument("transfer.arguments", "this cluster keeps all tags", hint="omit `--no-tags`")
+    encryption = not read_flag(arguments, "no_encryption")
+    if not (outward or encryption):
+        raise InvalidArgument("transfer.arguments", "this cluster can always encrypt", hint="omit `--no-encryption`")
     deletes, empties = read_flag(arguments, "delete"), read_flag(arguments, "empties")
     return MirrorSpec(
         between=between,
@@ -55,5 +61,6 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
         deletes=deletes,
         versions=versions,
         tags=tags,
+        encryption=encryption,
         empties=empties,
     )

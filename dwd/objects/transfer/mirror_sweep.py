@@ -90,6 +90,7 @@ class MirrorSweep(Sweep):
             cursor=ledger.encode_cursor,
             is_mirror=True,
             needs_tags=spec.tags,
+            needs_encryption=spec.encryption,
             marking=marking,
         )
         self._spec, self._ledger = spec, ledger
@@ -158,6 +159,7 @@ class MirrorSweep(Sweep):
             history=await self._ledger.load_history(),
             scrutinize=self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA,
             compares_tags=self._spec.tags,
+            needs_encryption=self._spec.encryption,
             adopts=True,
         )
         own = []

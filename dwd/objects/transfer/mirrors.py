@@ -119,6 +119,7 @@ def format_start_command(spec: MirrorSpec) -> str:
     pair = spec.between
     sides = [pair.here, quote(f"s3://{pair.there}/{pair.prefix}")]
     flags = {"--delete": spec.deletes, "--versions": spec.versions, "--no-tags": not spec.tags}
+    flags |= {"--no-encryption": not spec.encryption}
     options = [f"--remote {quote(pair.remote)} --every {spec.every_seconds}s", *filter(flags.get, flags)]
     options += [f"--rate {pair.rate}"] if pair.rate else []
     return " ".join(["dwctl bucket mirror", *(sides if spec.outward else reversed(sides)), *options])

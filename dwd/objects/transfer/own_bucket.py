@@ -146,6 +146,10 @@ class OwnBucket:
         del key
         return True
 
+    async def can_encrypt(self, key: str) -> bool:
+        del key
+        return True
+
     async def encrypts_on_request(self, key: str) -> bool:
         del key
         return True

@@ -17,8 +17,8 @@ from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
 
 SAVE_SECONDS = 10.0
-_FORM = "v2"
-"""Marks the results of a probe that wrote a tag and a wrong digest. Other results are detected anew."""
+_FORM = "v3"
+"""Marks the results of a probe that tests tags, digests and default encryption. Other results are detected anew."""
 
 
 class StoredFeatures:

@@ -108,6 +108,7 @@ class Sweep:
         is_mirror: bool = False,
         verifies: bool = False,
         needs_tags: bool = True,
+        needs_encryption: bool = False,
         marking: Marking = Marking.NONE,
     ) -> None:
         self.tally = tally
@@ -140,6 +141,7 @@ class Sweep:
             uploads=self._uploads,
             marking=marking,
             needs_tags=needs_tags,
+            needs_encryption=needs_encryption,
         )
         self._passed = self._page_bytes = 0
         """The current page's transferred and total bytes."""

@@ -143,6 +143,9 @@ class TwoSides:
     async def count_here(self, between: BucketPair) -> Count:
         return await count_first_pages(self.near, between.prefix)
 
+    async def encrypts_here(self, _between: BucketPair) -> bool:
+        return False
+
     async def find_creation_ms(self, _between: BucketPair) -> int | None:
         return self.far_created_ms
 

@@ -14,6 +14,7 @@ from dwd.objects.transfer.mirror_spec import EVERY_SECONDS_MAX, NAME, MirrorSpec
 from dwd.objects.transfer.mirrors import list_mirrors
 
 INWARD_EVERY_SECONDS = 600
+_FLAGS = {"delete", "versions", "no_tags", "no_encryption"}
 _NAME = re.compile(r"(?P<here>\S+) (?P<way>to|from) (?P<remote>[^/\s]+)/(?P<there>[^/\s]+)(?:/(?P<prefix>.+))?")
 
 
@@ -25,6 +26,7 @@ class MirrorEntry(Entry):
     delete: bool = False
     versions: bool = False
     no_tags: bool = False
+    no_encryption: bool = False
     bytes_per_second: int = 0
 
 
@@ -50,7 +52,7 @@ class MirrorHandler(Handler[MirrorEntry]):
             hint = "end the mirror first with `dwctl job cancel`; a new one may replace what the target holds"
             require_unchanged(wanted, current, *MirrorEntry.model_fields, hint=hint)
         parts = _parse_name(name)
-        flags = {"outward": parts.pop("way") == "to", **wanted.model_dump(include={"delete", "versions", "no_tags"})}
+        flags = {"outward": parts.pop("way") == "to", **wanted.model_dump(include=_FLAGS)}
         arguments = parts | {flag: "yes" for flag, is_set in flags.items() if is_set}
         arguments |= {"every": str(wanted.every_seconds)}
         arguments |= {"rate": str(wanted.bytes_per_second)} if wanted.bytes_per_second else {}
@@ -83,5 +85,6 @@ def _build_entry(spec: MirrorSpec) -> MirrorEntry:
         delete=spec.deletes,
         versions=spec.versions,
         no_tags=not spec.tags,
+        no_encryption=not spec.encryption,
         bytes_per_second=spec.between.rate,
     )

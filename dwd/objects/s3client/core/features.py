@@ -22,10 +22,12 @@ class Feature(StrEnum):
     OBJECT_LOCK = "object-lock"
     SSE_S3 = "sse-s3"
     """The server encrypts an upload only on request. A request would override a bucket's default, such as SSE-KMS."""
+    ENCRYPTED = "encrypted"
+    """The server encrypts every upload without a request."""
 
 
 Features = frozenset[Feature]
-ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5, Feature.SSE_S3}
+ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5, Feature.SSE_S3, Feature.ENCRYPTED}
 """The features assumed for a server that was not probed. Each counts as supported until the server rejects it."""
 PROBE_NAME = ".dwd-probe-"
 _PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")

@@ -97,8 +97,13 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
         raise malformed_response_error("got a different byte range than requested")
 
 
+def is_google(headers: Mapping[str, str]) -> bool:
+    """Returns whether the response is from Google Cloud Storage."""
+    return any(name.startswith("x-goog-") for name in headers)
+
+
 def _is_b2_or_google(headers: Mapping[str, str]) -> bool:
-    return headers.get("x-amz-version-id", "").startswith("4_z") or any(name.startswith("x-goog-") for name in headers)
+    return headers.get("x-amz-version-id", "").startswith("4_z") or is_google(headers)
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:

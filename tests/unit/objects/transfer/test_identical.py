@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from unittest.mock import AsyncMock
 
@@ -18,7 +19,7 @@ from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.mirror_site import PAIR, MirrorSite, list_all
 from tests.support.fakes.scripted_server import MODIFIED, Scripted, error, scripted
 from tests.support.fakes.solo_job import carry_out
-from tests.support.fakes.two_sides import TwoSides, fill, put_in_parts
+from tests.support.fakes.two_sides import TwoSides, fill, held, put_in_parts
 
 ENCRYPTED = ObjectHeaders(kms=KmsOptions())
 
@@ -75,7 +76,7 @@ async def test_repeated_import_encrypts_a_plaintext_copy(sides) -> None:
 
 @pytest.mark.parametrize("encryption", ["on request", "never", "aws:kms"])
 async def test_mirror_asks_for_encryption_only_where_that_works_and_is_not_the_default(monkeypatch, encryption) -> None:
-    site = MirrorSite()
+    site = MirrorSite(no_encryption="yes" if encryption == "never" else "no")
     await site.sides.open()
     await site.write(site.source, {"plain": b"1"})
     await site.write(site.source, {"secret": b"2"}, headers=ENCRYPTED)
@@ -86,3 +87,31 @@ async def test_mirror_asks_for_encryption_only_where_that_works_and_is_not_the_d
         stored = [version.metadata.get("x-amz-server-side-encryption") for version in cloud.current().values()]
         assert stored == {"on request": [None, "AES256"], "never": [None] * 2, "aws:kms": ["aws:kms"] * 2}[encryption]
         assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def test_encrypted_object_is_not_sent_to_a_server_that_cannot_encrypt_once_the_upgrade_has_ended() -> None:
+    site = MirrorSite()
+    await site.sides.open()
+    site.target.can_encrypt = site.target.encrypts_on_request = AsyncMock(return_value=False)
+    site.meta.active_version = 22
+    await site.write(site.source, {"early": b"1"}, headers=ENCRYPTED)
+    await site.follow()
+    site.meta.active_version = 23
+    await site.write(site.source, {"plain": b"2"})
+    await site.write(site.source, {"secret": b"3"}, headers=ENCRYPTED)
+    await site.follow()
+    assert (site.status().health, (await held(site.target)).keys()) == ("incomplete", {"early", "plain"})
+    assert "--no-encryption" in site.status().findings.pending[0].why
+
+
+@pytest.mark.parametrize("encryption", ["on request", "never", "aws:kms"])
+async def test_mirror_of_an_encrypted_bucket_is_refused_when_the_server_cannot_encrypt(monkeypatch, encryption) -> None:
+    site = MirrorSite()
+    await site.sides.open()
+    async with serve_cloud(monkeypatch) as cloud:
+        site.sides.far, cloud.encryption = cloud.bucket, encryption
+        await site.kind.plan(site.arguments, force=False)
+        site.sides.encrypts_here = AsyncMock(return_value=True)
+        await site.kind.plan({**site.arguments, "no_encryption": "yes"}, force=False)
+        with pytest.raises(DwError, match="showed no encryption") if encryption == "never" else nullcontext():
+            await site.kind.plan(site.arguments, force=False)
