@@ -98,6 +98,14 @@ class Mismatch:
     """Whether a lookup failed, so that the objects may be equal."""
 
 
+def is_listed_equal(source: RemoteObject, target: RemoteObject, scrutiny: Scrutiny) -> bool:
+    """Returns whether two listing entries agree well enough that no lookup is needed."""
+    action = compare_listed(source, target)
+    if scrutiny is Scrutiny.SIZE:
+        return action is not SyncAction.DIFFERS
+    return scrutiny is Scrutiny.CONTENT and action is SyncAction.SAME
+
+
 class ObjectComparison:
     """Compares the current objects of two buckets. With a mirror's `history`, it also recognizes foreign writes.
 
@@ -171,10 +179,8 @@ class ObjectComparison:
 
     def _suspect(self, source: RemoteObject | None, target: RemoteObject) -> Mismatch | None:
         """Returns None if the listings prove enough."""
-        if source is not None and (action := compare_listed(source, target)) is not SyncAction.DIFFERS:
-            scrutiny = self._scrutinize(source, target)
-            if scrutiny is Scrutiny.SIZE or (scrutiny is Scrutiny.CONTENT and action is SyncAction.SAME):
-                return None
+        if source is not None and is_listed_equal(source, target, self._scrutinize(source, target)):
+            return None
         kind = DifferenceKind.EXTRA if source is None else DifferenceKind.DIFFERS
         return Mismatch(key=target.key, kind=kind, source=source, target=target)
 

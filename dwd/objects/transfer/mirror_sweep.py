@@ -10,6 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Protocol
@@ -26,7 +27,7 @@ from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
 from dwd.objects.transfer.core.marks import Marking
 from dwd.objects.transfer.core.progress import FailedObject, SweepProgress
 from dwd.objects.transfer.core.target_history import TargetHistory
-from dwd.objects.transfer.differences import Mismatch, ObjectComparison, Pair
+from dwd.objects.transfer.differences import Mismatch, ObjectComparison, Pair, is_listed_equal
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.sweep import Sweep, empty_source_error
@@ -34,6 +35,10 @@ from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 DELETED_AT_ONCE = 1_000
+PAGE_SECONDS = 2.0
+"""How long a page of an outward mirror's check should take. Changes wait for its end."""
+BUSY_KEYS_MIN, BUSY_KEYS_MAX = 100, 1_000
+"""The range of the limit on a page's busy keys, which are those that need requests of their own."""
 
 
 class Ledger(Protocol):
@@ -94,13 +99,17 @@ class MirrorSweep(Sweep):
             marking=marking,
         )
         self._spec, self._ledger = spec, ledger
+        self._listed: dict[str, RemoteObject] = {}
+        """The target's objects for the current page."""
+        self._busy_limit, self._busy_keys, self._page_began = BUSY_KEYS_MIN, 0, 0.0
 
     async def prune(self) -> None:
         """Deletes the target's objects that the source lacks. Raises SafetyRefused transfer.empty_source."""
         after, guard, prefix = "", LoopGuard(), self._prefix
-        while page := await read_first_page(self._target, prefix=prefix, after=after):
+        while listed := await read_first_page(self._target, prefix=prefix, after=after):
+            in_source = await find_counterparts(self._source, listed, prefix=prefix, after=after, omits_failed=True)
+            page = self._begin_page(listed, [entry.key not in in_source for entry in listed])
             guard.advance(page[-1].key)
-            in_source = await find_counterparts(self._source, page, prefix=prefix, after=after, omits_failed=True)
             await self._prune_page([entry for entry in page if entry.key not in in_source])
             after = page[-1].key
 
@@ -176,9 +185,29 @@ class MirrorSweep(Sweep):
         if due:
             await self._ledger.announce_copies(due)
 
+    async def _shorten_page(self, page: Sequence[RemoteObject]) -> Sequence[RemoteObject]:
+        self._listed = await self._find_in_target(page)
+        return self._begin_page(page, [self._is_busy(entry, self._listed.get(entry.key)) for entry in page])
+
+    def _is_busy(self, source: RemoteObject, target: RemoteObject | None) -> bool:
+        return target is None or not is_listed_equal(source, target, self._ledger.choose_scrutiny(source, target))
+
+    def _begin_page(self, listed: Sequence[RemoteObject], are_busy: Sequence[bool]) -> Sequence[RemoteObject]:
+        """Returns the listing up to the limit on busy keys. A listing of unchanged keys stays whole."""
+        if not self._spec.outward:
+            return listed
+        busy = [index for index, is_busy in enumerate(are_busy) if is_busy]
+        self._busy_keys, self._page_began = min(len(busy), self._busy_limit), asyncio.get_running_loop().time()
+        return listed[: busy[self._busy_limit]] if len(busy) > self._busy_limit else listed
+
+    def _adapt_busy_limit(self) -> None:
+        """Sets the limit to what the last page's pace allows in PAGE_SECONDS."""
+        if self._busy_keys >= BUSY_KEYS_MIN:
+            seconds = max(asyncio.get_running_loop().time() - self._page_began, 0.001)
+            self._busy_limit = min(BUSY_KEYS_MAX, max(BUSY_KEYS_MIN, int(self._busy_keys * PAGE_SECONDS / seconds)))
+
     async def _plan_copies(self, page: Sequence[RemoteObject]) -> list[Mismatch]:
-        listed = await self._find_in_target(page)
-        due = await self._select_own([(entry, listed.get(entry.key)) for entry in page], refills=self.refills)
+        due = await self._select_own([(entry, self._listed.get(entry.key)) for entry in page], refills=self.refills)
         if due:
             await self._announce_copies(due)
         return due
@@ -186,6 +215,7 @@ class MirrorSweep(Sweep):
     async def _finish_page(self, failures: Sequence[FailedObject]) -> None:
         for failure in failures:
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
+        self._adapt_busy_limit()
         await self._ledger.finish_page(self)
         await self._report_page()
 

@@ -149,7 +149,8 @@ class Sweep:
     async def run(self) -> SweepProgress:
         """Runs the sweep from the position in `tally` to the end. Raises errors that affect more than one object."""
         guard = LoopGuard(self.tally.after)
-        while page := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
+        while listed := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
+            page = await self._shorten_page(listed)
             guard.advance(page[-1].key)
             await self._sync_page(page)
         return await self._finish_sweep()
@@ -215,6 +216,10 @@ class Sweep:
             return ""
         first, count = self.tally.troubles[0], counted(self.tally.failed, self.noun, commas=True)
         return f"{count} cannot be copied so far, such as {first.key!r}: {first.why}"
+
+    async def _shorten_page(self, page: Sequence[RemoteObject]) -> Sequence[RemoteObject]:
+        """Returns the first objects of a listing, which the sweep handles as one page."""
+        return page
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
         planned = await self._plan_copies(page)

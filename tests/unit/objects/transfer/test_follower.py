@@ -168,3 +168,24 @@ async def test_alert_fires_while_nobody_runs_the_mirror(alerts) -> None:  # noqa
     await alerts.fires("MirrorLagging")
     await site.follow()
     await alerts.resolves("MirrorLagging")
+
+
+async def test_change_overtakes_a_slow_check_after_a_few_copies(monkeypatch) -> None:
+    monkeypatch.setattr("dwd.objects.transfer.mirror_sweep.BUSY_KEYS_MIN", 2)
+    monkeypatch.setattr("dwd.objects.transfer.mirror_sweep.PAGE_SECONDS", 0.0)
+    site = MirrorSite(delete="yes")
+    await site.sides.open()
+    await site.write(site.target, dict.fromkeys("vwxyz", b"extra"))
+    await site.write(site.source, dict.fromkeys("bcdefgh", b"old"))
+    sent, put = [], site.target.put
+
+    async def note_put(key, *arguments, **more):
+        sent.append(key)
+        if key == "b":
+            await site.write(site.source, {"a": b"new"})
+        return await put(key, *arguments, **more)
+
+    monkeypatch.setattr(site.target, "put", note_put)
+    await site.follow()
+    assert (sent.index("a"), sorted(sent)) == (2, list("abcdefgh"))
+    assert (site.status().health, await held(site.target)) == ("in sync", await held(site.source))
