@@ -31,7 +31,7 @@ from dwd.objects.transfer.differences import Mismatch
 from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirror_sweep import MirrorSweep
-from dwd.objects.transfer.recreation import MADE_AGAIN, Witness, may_be_new_source
+from dwd.objects.transfer.recreation import MADE_AGAIN, SourceEvidence, Witness
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
 
 POLL_SECONDS = 1.0
@@ -79,6 +79,7 @@ class Follower:
         self._read_ms = self._status.in_step_ms
         """A time up to which the feed was read."""
         self._witness = Witness(spec.between.prefix)
+        self._evidence = SourceEvidence(places, spec.between)
         self._doubts_source = False
         """Whether the running check has found that the remote source may be another bucket than before."""
 
@@ -137,7 +138,7 @@ class Follower:
         if self._spec.outward:
             return "the source has lost most of its objects" if self._has_lost_most(deletions) else ""
         if (known_ms := self._state.same_source_ms) and not (self._doubts_source or self._may_empty()):
-            self._doubts_source = await may_be_new_source(self._places, self._spec.between, known_ms)
+            self._doubts_source = await self._evidence.may_be_new(known_ms)
         return MADE_AGAIN if self._doubts_source else ""
 
     def encode_cursor(self, tally: SweepProgress) -> bytes:
@@ -260,7 +261,7 @@ class Follower:
             remote_ms = await self._mark_remote_time()
             state = replace(state, began_remote_ms=remote_ms, same_source_ms=state.same_source_ms or remote_ms)
         self._state = replace(state, recounted=dict(self._backlog.unlisted), wants_check=False)
-        self._doubts_source = False
+        self._doubts_source, self._evidence = False, SourceEvidence(self._places, self._spec.between)
         self._backlog.unlisted.clear()
         self._seen.clear()
         tally = status.tally.start_next_sweep() if status.began_ms else status.tally

@@ -6,12 +6,12 @@ bucket's policy changes. So the evidence is that the objects of earlier times ar
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import aclosing
 
 from dwd.base.errors import DwError
 from dwd.meta.jobs.core.retries import is_outage
-from dwd.objects.s3client.ports import RemoteBucket
+from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.transfer.bucket_pair import BucketOpener, BucketPair
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.lookup import read_first_page
@@ -19,14 +19,31 @@ from dwd.objects.transfer.lookup import read_first_page
 MADE_AGAIN = "the source's bucket may have been deleted and made again"
 
 
-async def may_be_new_source(places: BucketOpener, between: BucketPair, known_ms: int) -> bool:
-    """Returns True unless an object or the creation date shows that the bucket existed at its time `known_ms`."""
-    async with aclosing((await places.there(between)).pages(prefix=between.prefix)) as pages:
-        async for page in pages:
-            if any(entry.modified_unix_ms <= known_ms for entry in page):
-                return False
-    created_ms = await places.find_creation_ms(between)
-    return created_ms is None or created_ms > known_ms
+class SourceEvidence:
+    """Shows, during one check, that a remote source is still the same bucket. It searches again only if it must."""
+
+    def __init__(self, places: BucketOpener, between: BucketPair) -> None:
+        self._places, self._between = places, between
+        self._old_key: str | None = None
+        """The key of an old object, "" if there is none, or None before the search."""
+
+    async def may_be_new(self, known_ms: int) -> bool:
+        """Returns True unless an object or the creation date shows that the bucket existed at its time `known_ms`."""
+        if self._old_key != "":
+            source = await self._places.there(self._between)
+            nearby = await read_first_page(source, prefix=self._old_key, after="") if self._old_key else ()
+            self._old_key = _pick_old_key(nearby, known_ms) or await self._search(source, known_ms)
+        if self._old_key:
+            return False
+        created_ms = await self._places.find_creation_ms(self._between)
+        return created_ms is None or created_ms > known_ms
+
+    async def _search(self, source: RemoteBucket, known_ms: int) -> str:
+        async with aclosing(source.pages(prefix=self._between.prefix)) as pages:
+            async for page in pages:
+                if key := _pick_old_key(page, known_ms):
+                    return key
+        return ""
 
 
 class Witness:
@@ -50,3 +67,7 @@ class Witness:
             if is_outage(error):
                 raise
             return ""  # one unreadable object must block no other
+
+
+def _pick_old_key(page: Sequence[RemoteObject], known_ms: int) -> str:
+    return next((entry.key for entry in page if entry.modified_unix_ms <= known_ms), "")

@@ -81,3 +81,27 @@ async def test_next_change_refills_a_new_target_and_the_mirror_is_not_in_sync_me
     await site.follow(change, rest)
     assert healths == ["unknown", "unknown"]
     assert (site.status().health, await held(site.target)) == ("in sync", OLD | NEW)
+
+
+@pytest.mark.parametrize("kept", [{}, {"zz": b"old"}])
+async def test_check_searches_for_an_old_object_once_however_many_pages_have_deletions(monkeypatch, kept) -> None:
+    site = await start(outward="no")
+    await site.write(site.source, kept)
+    await site.run()
+    await site.delete(site.source, *OLD)
+    await site.write(site.source, NEW)
+    searches, pages, own_pages = [], site.source.pages, site.target.pages
+
+    def note_search(**options):
+        searches.extend([] if "after" in options else [options])
+        return pages(**options)
+
+    async def list_singly(**options):
+        async for page in own_pages(**options):
+            for entry in page:
+                yield (entry,)
+
+    monkeypatch.setattr(site.source, "pages", note_search)
+    monkeypatch.setattr(site.target, "pages", list_singly)
+    await site.run()
+    assert (len(searches), await held(site.target)) == (1, NEW | kept)
