@@ -28,7 +28,7 @@ async def start(**options) -> MirrorSite:
     await site.write(site.source, {"a": b"alice's"})
     remotes = AsyncMock(bucket=AsyncMock(return_value=site.sides.far))
     site.places = BucketOpener(objects=site.sides.ours, remotes=remotes, clock=site.clock, context=Mock(meta=site.meta))
-    site.places.open_feed = site.sides.open_feed
+    site.places.open_feed, site.places.count_here = site.sides.open_feed, site.sides.count_here
     site.kind = MirrorKind(site.places, site.records)
     site.job.plan = await site.kind.plan(site.arguments, force=False)
     site.meta.created = stamp_from_unix_ms(site.clock.unix_ms())
