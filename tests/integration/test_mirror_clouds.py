@@ -331,3 +331,25 @@ def test_cluster_file_starts_a_mirror_and_lasting_work_checks_its_keys_and_class
         command = ("bucket", "import", f"s3://{far}/m/", "data", "--remote=minio", "--yes")
         assert "--current-only" in str(node.dwctl(*command))
         assert "were left out" in node.dwctl(*command, "--current-only").good().out
+
+
+def test_encrypted_bucket_is_mirrored_only_to_servers_that_encrypt_unless_the_option_is_given(
+    node, open_targets
+) -> None:
+    garage, *encrypting = open_targets("garage", "minio", "kms")
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        here = client_at(node.s3_settings(), f"http://{node.s3}")
+        here.create_bucket(Bucket="data")
+        rules = [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]
+        here.put_bucket_encryption(Bucket="data", ServerSideEncryptionConfiguration={"Rules": rules})
+        here.put_object(Bucket="data", Key="secret", Body=b"1")
+        for target in encrypting:
+            start_mirror(node, target)
+        with pytest.raises(AssertionError, match="--no-encryption"):
+            start_mirror(node, garage)
+        assert read_all(garage.s3, garage.bucket) == {}
+        node.dwctl("bucket", "mirror", "data", "s3://far-garage", "--remote=garage", "--no-encryption", "--yes").good()
+        wait_for_health(node, "in sync")
+        copies = [target.s3.head_object(Bucket=target.bucket, Key="secret") for target in (garage, *encrypting)]
+        assert [copy.get("ServerSideEncryption") for copy in copies] == [None, "AES256", "aws:kms"]
