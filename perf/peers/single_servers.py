@@ -91,7 +91,7 @@ class WeedMini(SingleServer):
     def _launch(self) -> None:
         listeners = [f"-{part}.port{kind}" for part in ("master", "volume", "filer", "admin") for kind in ("", ".grpc")]
         ports = dict(zip([*listeners, "-s3.port.grpc"], free_ports(len(listeners) + 1), strict=True))
-        ports |= {"-s3.port": int(self._addresses[0].partition(":")[2]), "-s3.port.iceberg": 0, "-s3.port.lance": 0}
+        ports |= {"-s3.port": int(self._addresses[0].partition(":")[2]), "-s3.port.iceberg": 0}
         options = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-webdav=false", "-admin.ui=false"]
         options += (f"{flag}={port}" for flag, port in ports.items())
         keys = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
