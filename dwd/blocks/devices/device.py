@@ -46,6 +46,7 @@ from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE_SHORT, get_compaction_threshold
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.disks import is_rotating
 from dwd.runtime.files import Files
 
 REPAIRED_MAX = 1_000_000
@@ -85,7 +86,7 @@ class Device:
         self._marker, self._pool, self._clock = marker, pool, clock
         self._on_failed = on_failed
         self._options = options = options or DeviceOptions()
-        self.declared_rotating = options.rotating
+        self.is_rotating = bool(options.rotating)
         self.space = Space(self.id, self._options.sizes)
         self._lock: Lock | None = None
         self._volumes: Volumes | None = None
@@ -114,6 +115,8 @@ class Device:
         read_only = await loop.run_in_executor(self._pool, refuses_writes, self.files, self.path)
         free = await loop.run_in_executor(self._pool, self.files.free_bytes, self.path)
         self.space.record_measurement(*free, self._clock.monotonic())
+        if self._options.rotating is None:
+            self.is_rotating = await loop.run_in_executor(self._pool, is_rotating, self.path)
         opener = VolumeOpener(
             files=self.files,
             path=self.path,
@@ -122,6 +125,7 @@ class Device:
             pool=self._pool,
             total_bytes=self.space.total,
             read_only=read_only,
+            is_rotating=self.is_rotating,
         )
         volumes, recovered, rebuilt = await opener.open(anew=self._index_damaged, on_broken=self._handle_failure)
         await loop.run_in_executor(self._pool, self.fence.load)

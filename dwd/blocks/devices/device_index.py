@@ -107,6 +107,7 @@ class VolumeOpener:
     pool: Executor
     total_bytes: int
     read_only: bool
+    is_rotating: bool
 
     async def open(self, *, anew: bool, on_broken: Callable[[DwError], None]) -> tuple[Volumes, Recovered, bool]:
         """Opens the volumes and their index.
@@ -150,6 +151,7 @@ class VolumeOpener:
             volume_bytes=sizes.volume_bytes,
             allocate_bytes=sizes.allocate_bytes,
             writable=not self.read_only,
+            cache_writes=not self.is_rotating,
             on_damaged=on_damaged,
         )
 

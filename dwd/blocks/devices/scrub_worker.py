@@ -137,7 +137,8 @@ class ScrubWorker:
 
     def _update_schedule(self, scrub: DeviceScrub) -> Schedule:
         current, now_ms = scrub.state.current, self._clock.unix_ms()
-        schedule = plan_schedule(current, now_ms, self.period_days, self._limits(), is_rotating=scrub.is_rotating)
+        is_rotating = scrub.device.is_rotating
+        schedule = plan_schedule(current, now_ms, self.period_days, self._limits(), is_rotating=is_rotating)
         scrub.state = replace(scrub.state, schedule=schedule)
         return schedule
 

@@ -37,7 +37,6 @@ from dwd.blocks.devices.volumes.index import IndexDamaged, Place
 from dwd.blocks.devices.volumes.runs import read_in_runs
 from dwd.blocks.devices.volumes.verified_read import verify_content
 from dwd.blocks.devices.volumes.volumes import Volumes
-from dwd.runtime.disks import is_rotating
 
 STATE = "scrub.json"
 FORMAT = 1
@@ -67,7 +66,7 @@ class DeviceScrub:
         self.device = device
         self.state = ScrubState()
         self._bad_fragments, self._clock = findings, clock
-        self._loaded = self.is_rotating = False
+        self._loaded = False
         self._saved_at, self._saved_bytes = float("-inf"), 0
         self._rate = 0.0
 
@@ -79,8 +78,6 @@ class DeviceScrub:
     async def load(self) -> None:
         """Loads the progress that an earlier daemon saved. If that is unreadable, the pass starts over."""
         if not self._loaded:
-            declared, detect = self.device.declared_rotating, partial(is_rotating, self.device.path)
-            self.is_rotating = await self.device.run(detect) if declared is None else declared
             saved = await self.device.run(self._read_state)
             self.state, self._loaded = self.state if self._loaded else saved, True
 

@@ -229,8 +229,9 @@ class Device(Section):
     rotating: bool | None = Field(
         default=None,
         description=(
-            "Whether the device is on hard disks, which are scrubbed within a yearly budget. Default: what Linux "
-            "reports, which is wrong for hard disks behind a virtual machine or FUSE."
+            "Whether the device is on hard disks, which are scrubbed within a yearly budget, and whose large writes "
+            "bypass the page cache. Default: what Linux reports, which is wrong for hard disks behind a virtual "
+            "machine or FUSE."
         ),
     )
 

@@ -73,16 +73,18 @@ class Volumes:
         volume_bytes: int = VOLUME_BYTES,
         allocate_bytes: int = ALLOCATE_BYTES,
         writable: bool = True,
+        cache_writes: bool = True,
         on_damaged: Callable[[IndexDamaged], None] | None = None,
     ) -> None:
         """Sets up the volumes without opening them.
 
-        If `writable` is false, the device is never modified and every append is refused.
+        If `writable` is false, the device is never modified and every append is refused. With `cache_writes`, large
+        fragments stay in the page cache as small ones do, so that reading what was just written needs no disk.
 
         `on_damaged` is called when an operation finds the index damaged.
         """
         self.files, self.index, self.journal = files, index, journal
-        self._writable = writable
+        self._writable, self._cache_writes = writable, cache_writes
         self._on_damaged = on_damaged
         self.policy = VolumePolicy(directory, volume_bytes=volume_bytes, allocate_bytes=allocate_bytes)
         self.directory = directory
@@ -426,7 +428,7 @@ class Volumes:
                 self._unsynced_deletes[key] = left
 
     def _create_appender(self, tail: Tail) -> Appender:
-        return Appender(files=self.files, policy=self.policy, journal=self.journal, tail=tail, cache=False)
+        return Appender(files=self.files, policy=self.policy, journal=self.journal, tail=tail, cache=self._cache_writes)
 
     def _require_writer(self) -> GroupCommitWriter:
         if not self._writable:

@@ -7,7 +7,6 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.settings.proposal import Texts
 from dwd.base.units import DAY_MS, HOUR_MS
-from dwd.blocks.devices import scrubber
 from dwd.blocks.devices.bad_fragments import BadFragments
 from dwd.blocks.devices.core.scrub_schedule import (
     PERIOD_DAYS,
@@ -102,7 +101,7 @@ class SetClock:
 
 
 async def test_worker_waits_for_the_window_unless_the_scrub_is_requested(tmp_path, monkeypatch):
-    monkeypatch.setattr(scrubber, "is_rotating", lambda _: True)
+    monkeypatch.setattr("dwd.blocks.devices.device.is_rotating", lambda _: True)
     async with MemoryCluster(tmp_path, nodes=1) as cluster:
         device, clock = await only_device(cluster), SetClock()
         await device.put([fragment(device, 1)])

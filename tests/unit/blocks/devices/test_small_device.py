@@ -248,3 +248,13 @@ async def test_space_of_a_volume_that_has_just_gone_counts_as_free(tmp_path: Pat
             after = await small.device.stats()
     assert after.dead_bytes < before.dead_bytes - 16 * MIB
     assert after.available_bytes + after.dead_bytes >= before.available_bytes + before.dead_bytes - 4 * MIB
+
+
+@pytest.mark.parametrize("is_rotating", [False, True])
+async def test_large_write_bypasses_the_page_cache_only_on_a_hard_disk(tmp_path, monkeypatch, is_rotating) -> None:
+    monkeypatch.setattr("dwd.blocks.devices.device.is_rotating", lambda _: is_rotating)
+    with patch("dwd.runtime.portable.write_direct", return_value=0) as write_direct:
+        async with SmallDevice(tmp_path, 128 * MIB) as small:
+            await small.put(CONTENT)
+            await small.check()
+    assert write_direct.called == is_rotating
