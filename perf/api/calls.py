@@ -230,7 +230,7 @@ def _build_policy(bucket: str, number: int) -> bytes:
     statement = {
         "Sid": f"s{number}",
         "Effect": "Allow",
-        "Principal": {"AWS": ["*"]},
+        "Principal": "*",
         "Action": ["s3:GetObject"],
         "Resource": [f"arn:aws:s3:::{bucket[1:]}/*"],
     }
