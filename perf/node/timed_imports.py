@@ -21,11 +21,11 @@ def main() -> None:
     load, thread = vars(machinery)["_find_and_load_unlocked"], threading.local()
     report = Path(sys.argv.pop(1)).open("w", buffering=1)  # noqa: SIM115 - imports go on until the process ends
 
-    def timed(name: str, importer: object) -> object:
+    def timed(name: str, importer: object, **options: object) -> object:
         siblings, thread.nested = getattr(thread, "nested", 0.0), 0.0
         began = time.thread_time()
         try:
-            return load(name, importer)
+            return load(name, importer, **options)
         finally:
             report.write(f"{time.thread_time() - began - thread.nested:.6f} {name}\n")
             thread.nested = siblings + time.thread_time() - began
