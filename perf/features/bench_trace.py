@@ -4,12 +4,14 @@
 
 Trace: the daemons' processor time for each 4 KiB request, in alternating rounds. A round without a trace starts only
 after the last trace's lease has ended, and the first such round comes before any trace. The trace has no filter.
+Each round writes new keys, because overwriting costs more with every state that the trash has of a key.
 Du: one node gets its buckets while it is stopped, each with an object. The time includes the start of dwctl.
 """
 
 from __future__ import annotations
 
 import argparse
+import itertools
 import os
 import statistics
 import subprocess
@@ -34,6 +36,7 @@ VERBS = ("get", "put")
 TRACED_PERCENT_MAX = 10.0
 NOISE_PERCENT = 5.0
 DU_SECONDS_MAX = 1.0
+_rounds = itertools.count()
 
 
 @contextmanager
@@ -63,10 +66,11 @@ def run_trace(folder: Path) -> Iterator[None]:
 
 def measure_requests(cluster: Cluster, seconds: float) -> dict[str, float]:
     """Returns the daemons' microseconds of processor time for a request of each verb."""
-    costs = {}
+    costs, load = {}, {"bucket": "bench", "size": SIZE, "concurrency": 16, "count": WITHOUT_NUMBER, "stored": STORED}
     for verb in VERBS:
+        prefix = f"{SIZE}" if verb == "get" else f"round{next(_rounds)}"
         before = cluster.cpu_seconds()
-        done = cluster.load("bench", verb, SIZE, concurrency=16, seconds=seconds, count=WITHOUT_NUMBER, stored=STORED)
+        done = cluster.ask(verb=verb, prefix=prefix, seconds=seconds, **load)
         costs[verb] = 1e6 * (cluster.cpu_seconds() - before) / len(done.latencies)
     return costs
 
@@ -116,7 +120,7 @@ def main() -> None:
     options = parser.parse_args()
     figures: list[Figure] = []
     if options.only != "du":
-        figures += measure_trace(1, rounds=1, seconds=2.0) if options.quick else measure_trace(3, rounds=5, seconds=5.0)
+        figures += measure_trace(1, rounds=1, seconds=2.0) if options.quick else measure_trace(3, rounds=7, seconds=4.0)
     if options.only != "trace":
         figures += measure_du()
     for figure in figures:
