@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import fcntl
 import hashlib
+import re
 import shutil
 import subprocess
 import sys
@@ -53,7 +54,7 @@ def wheel(release: str) -> Path:
     """Returns the wheel of a release that this module names. Raises NotBuilt."""
     if release in COMMITS:
         commit = tagged_commit(release)
-        return _cached(release, commit, partial(export_commit, commit))
+        return _cached(release, commit, partial(_export_for_newer_libraries, commit))
     names = _files_of_tree()
     digest = hashlib.sha256()
     for path in [*(ROOT / name for name in names), *([patch_of(release)] if release != THIS else [])]:
@@ -83,6 +84,13 @@ def export_commit(commit: str, target: Path) -> None:
     """Writes the source of a commit into a directory."""
     archive = _run("git", "archive", commit, *PACKED, cwd=ROOT)
     _run("tar", "-x", cwd=target, stdin=archive)
+
+
+def _export_for_newer_libraries(commit: str, target: Path) -> None:
+    """Drops the upper bounds of a past release's requirements. Its slot borrows this environment's libraries."""
+    export_commit(commit, target)
+    project = target / "pyproject.toml"
+    project.write_text(re.sub(r',<[\d.]+"', '"', project.read_text()))
 
 
 def apply_patch(release: str, source: Path, *options: str) -> None:
