@@ -34,6 +34,7 @@ from dwd.features.trash.survey import get_survey
 from dwd.meta.core.shard.queries import ListObjects
 from dwd.meta.records import Records
 from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.client import Trash
 from dwd.objects.restore_plan import Scope, preview
 from dwd.runtime.observability.metrics import Reading
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
@@ -155,6 +156,8 @@ class EmptiedBucketWorker:
         since = stamp_from_unix_ms(earliest_ms - search_ms - IN_FLIGHT_MS)
         scope = Scope(bucket=bucket, created=row.created, since=since)
         steps, is_whole = await preview(self._meta, self._clock, scope)
+        reach = await Trash(self._meta, self._clock).read_reach(bucket, row.created)
+        is_whole &= reach.last_loss < since  # the trash may have dropped the first deletions already
         deletions = [(stamp_ms(step.row.modified), stamp_ms(step.removed)) for step in steps if not step.is_overwrite]
         return find_start_ms(deletions, earliest_ms, is_whole=is_whole, search_ms=search_ms)
 

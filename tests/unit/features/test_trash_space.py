@@ -529,7 +529,7 @@ def test_repair_and_what_if_count_the_trash_as_free() -> None:
     assert (space.free, space.used) == (70, 30)
 
 
-@pytest.mark.parametrize("kind", ["plain", "versioned", "removed"])
+@pytest.mark.parametrize("kind", ["plain", "versioned", "removed", "first entry dropped"])
 @proves("BucketEmptied")
 async def test_alert_names_a_time_between_the_uploads_and_the_deletions(alerts: Bench, site: Site, kind: str) -> None:
     service, worker = site.node.service, await site.start(emptied_worker)
@@ -541,6 +541,8 @@ async def test_alert_names_a_time_between_the_uploads_and_the_deletions(alerts: 
     await site.delete(0)
     first_deleted_ms = CLOCK.unix_ms()
     await pass_millisecond()
+    if kind == "first entry dropped":
+        await Trash(site.node.meta, CLOCK).purge(DropTrash(bucket="aaa"))
     await settle(worker)
     await asyncio.gather(*map(site.delete, range(1, 10)))
     await settle(worker)
@@ -551,7 +553,8 @@ async def test_alert_names_a_time_between_the_uploads_and_the_deletions(alerts: 
     await settle(worker)
     labels = dict((await alerts.fires("BucketEmptied")).labels)
     assert labels["bucket"] == "aaa"
-    assert uploaded_ms < parse_time(labels["since"], CLOCK.unix_ms()) < first_deleted_ms
+    earliest_ms = 0 if kind == "first entry dropped" else uploaded_ms
+    assert earliest_ms < parse_time(labels["since"], CLOCK.unix_ms()) < first_deleted_ms
     if kind == "removed":
         await service.create_bucket(ADMIN, "aaa", deadline=soon())
     await asyncio.gather(*map(site.put, range(24)))
