@@ -115,8 +115,8 @@ async def _restore_folder(view: UserView, form: Arguments) -> Done:
     steps, is_whole = await preview(node.meta, node.clock, scope, partial(is_offered, access, prefix))
     if is_whole and not steps:
         return Done(message=summarize_for_user(Result()))
-    running = (row for row in node.jobs.live() if row.state is not JobState.PAUSED)
-    others = [row for row in running if _is_users_job(row) and row.asked_by != who]
+    unpaused = (row for row in node.jobs.live() if row.state is not JobState.PAUSED)
+    others = [row for row in unpaused if _is_users_job(row) and row.asked_by != who]
     if len(others) >= USERS_JOBS_MAX:
         _ = await _await_job(view, others[0].job)
         return Done(message="Waiting for the restores of other users.", repeat_with={"since": since})
