@@ -84,10 +84,14 @@ def against_cases(found: Iterable[Finding], cases: str) -> Iterator[Finding]:
 
 
 def semgrep(code: list[str], scratch: Path) -> list[Finding]:
+    """Scans a copy of the code without the keyword `lazy`, which semgrep cannot parse."""
+    for name in (*code, RULES):
+        (copy := scratch / "code" / name).parent.mkdir(parents=True, exist_ok=True)
+        copy.write_text(re.sub(r"(?m)^lazy (?=import |from )", "", Path(name).read_text()))
     quiet = {"SEMGREP_SETTINGS_FILE": str(scratch / "settings.yml"), "SEMGREP_LOG_FILE": str(scratch / "log")}
     options = ("--metrics=off", "--disable-version-check", "--oss-only", "--scan-unknown-extensions", "--no-git-ignore")
     words = ("scan", *options, "--no-rewrite-rule-ids", "--timeout=0", "--jobs=1", "--json", "--config", RULES, *code)
-    told = report("semgrep", *words, env=os.environ | quiet)
+    told = report("semgrep", *words, env=os.environ | quiet, cwd=scratch / "code")
     found = [
         Finding(one["path"], one["start"]["line"], one["check_id"], one["extra"]["message"]) for one in told["results"]
     ]
