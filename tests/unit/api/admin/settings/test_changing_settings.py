@@ -291,7 +291,8 @@ async def test_nodes_are_named_when_they_do_not_use_a_value(tmp_path: Path, monk
         assert states((await desk.explain(PACE)).nodes)["n1"] == ("different", "auto")
         assert not (await desk.explain(PACE)).in_effect
 
-        monkeypatch.setattr(MemoryNetwork, "reachable", lambda _network, *ends: NodeId(3) not in ends)
+        reachable = MemoryNetwork.reachable
+        monkeypatch.setattr(MemoryNetwork, "reachable", lambda *args: NodeId(3) not in args and reachable(*args))
         cut_off = desk.contexts.pop(3)
         assert states((await desk.set(EXPOSURE, "5")).pending) == {"n3": ("unreachable", "")}
         desk.contexts[3] = cut_off
