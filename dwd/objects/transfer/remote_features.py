@@ -18,7 +18,7 @@ from dwd.objects.s3client.core.features import Feature, Features
 
 SAVE_SECONDS = 10.0
 _FORM = "v3"
-"""Marks the results of a probe that tests tags, digests and default encryption. Other results are detected anew."""
+"""Marks the results of a probe that tests tags, digests and default encryption. Older results are probed again."""
 
 
 class StoredFeatures:
