@@ -275,7 +275,7 @@ def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     """Tells whether the first row, which may be the header, could as well be a data row.
 
     Among text, a header shows by a name like `id`, by a word above codes like K-1, or by two weaker signs. Those are
-    the usual column names, and cells that are written as names are. One alone also occurs in data.
+    the usual column names, and the lack of digits above values that have them. One alone also occurs in data.
     """
     if options.keys() & {"header", "names", "columns", "types", "normalize_names", "keep_repeated_headers"}:
         return False
@@ -295,7 +295,7 @@ def _could_be_data(rows: Sequence[_Row], options: Options) -> bool:
     samples = [values for _, values in columns if len(values) > 1]
     has_codes = any(all(map(_CODE.fullmatch, values)) for values in samples)
     lacks_digits = any(_are_mostly(_NOT_IN_NAMES.search, values) for values in samples)
-    return not (has_codes or (names and (lacks_digits or all(map(str.islower, cells)))))
+    return not (has_codes or (names and lacks_digits))
 
 
 def _is_known_name(cell: str) -> bool:
