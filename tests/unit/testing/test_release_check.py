@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -80,10 +81,11 @@ def test_name_that_matches_nothing_is_refused(run, option):
     assert run("--release-check=chosen.toml", option).ret == pytest.ExitCode.USAGE_ERROR
 
 
-def test_selection_names_files_that_exist():
-    selection = release_check.read_selection(Path(__file__).parents[2] / "release_check.toml")
-    assert selection
-    assert [path for path in selection if not path.exists()] == []
+def test_selection_names_tests_that_exist():
+    root = Path(__file__).parents[3]
+    files = release_check.read_selection(root / "tests/release_check.toml")
+    options = ["--collect-only", "-q", "-m", "campaign", "--release-check=tests/release_check.toml"]
+    assert subprocess.call([sys.executable, "-m", "pytest", *options, *files], cwd=root) == pytest.ExitCode.OK
 
 
 @pytest.mark.parametrize(("interrupted", "left"), [("a_three", 6), ("b_three", 4)])
