@@ -11,6 +11,7 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import grpc
+from dwd.pb.admin.stubs import Services
 
 from dwctl.context import ClusterContext, save_store_name
 from dwctl.credentials import load_credentials, now_unix_ms, read_authority, read_token
@@ -18,7 +19,6 @@ from dwctl.dial import Answering, Dial
 from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current_invocation
 from dwctl.output import chosen_output
-from dwctl.services import Services
 from dwctl.trust import update_trusted_cas
 from dwd.base import limits, wire
 from dwd.base.errors import DeadlineExceeded, DwError, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused

@@ -4,7 +4,8 @@
 imports are moved under `dwd.pb`, so that hand-written and generated code never share a package.
 
 What the comments of the admin API say goes into `dwd/pb/comments.py`: the REST API tells its callers. Generated
-messages do not have it. `dwd/pb/admin/methods.py` holds the methods of the Python client.
+messages do not have it. `dwd/pb/admin/methods.py` holds the methods of the Python client. `access.py` and
+`stubs.py` beside it say who may call each method, and give dwctl its stubs.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from google.api import annotations_pb2
 from google.protobuf import descriptor_pb2
 from grpc_tools import _proto, protoc
 
+from tools.admin_declarations import render_access, render_stubs
 from tools.client_methods import render_module
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -64,6 +66,8 @@ def generate(target: Path) -> None:
         (target / "comments.py").write_text(f"{DOCSTRING}\nCOMMENTS = {{\n{lines}}}\n")
         admin_files = [file for file in described.file if file.name.startswith(COMMENTED)]
         (target / "admin" / "methods.py").write_text(DOCSTRING + render_module(admin_files, comments))
+        (target / "admin" / "access.py").write_text(DOCSTRING + render_access(admin_files))
+        (target / "admin" / "stubs.py").write_text(DOCSTRING + render_stubs(admin_files))
     for folder in {target, *(p for p in target.rglob("*") if p.is_dir() and p.name != "__pycache__")}:
         (folder / "__init__.py").write_text(DOCSTRING)
 

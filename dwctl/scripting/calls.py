@@ -15,8 +15,9 @@ from google.protobuf.message_factory import GetMessageClass
 
 from dwctl.client import AdminClient, translate
 from dwctl.scripting.connections import Connections
-from dwctl.services import PACKAGE
 from dwd.base.errors import InvalidArgument, Unavailable
+
+PACKAGE = "dwd.pb.admin.v1"
 
 
 class Method:

@@ -15,7 +15,7 @@ from dwd.api.admin.operators import get_operator_state
 from dwd.api.admin.points import DIRECTORY_GROUPS
 from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
 from dwd.api.admin.tokens import get_token_state, list_tokens, operator_role
-from dwd.api.plugins.access import GET_OBJECT, LIST_OBJECTS, PUT_OBJECT, SET_POLICY, role_name
+from dwd.api.plugins.access import CONTENTS, EVERYBODY, RUNNING, role_name
 from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 from dwd.meta.core.control.iam.details import ANY_USER, IAM_API, PARENT
@@ -48,7 +48,7 @@ from dwd.runtime.turns import TURNS_FOR_OTHERS, run_in_steps
 
 USERS_PER_READ, STEPS_PER_TURN = 250, 100
 USER = "user/"
-_OPERATOR_METHODS = dict(zip(ACCESS_KINDS, (LIST_OBJECTS, GET_OBJECT, PUT_OBJECT, PUT_OBJECT, SET_POLICY), strict=True))
+_OPERATOR_ROLES = dict(zip(ACCESS_KINDS, (EVERYBODY, CONTENTS, RUNNING, RUNNING, RUNNING), strict=True))
 _IAM_API_GRANT = EffectiveGrant(source="iam-api", reason="can grant access through the IAM API", access=("administer",))
 
 
@@ -257,5 +257,5 @@ def _build_request(caller: Caller, bucket: str, rules: BucketRules) -> Request:
 
 
 def _build_operator_grant(role: Role) -> EffectiveGrant:
-    access = tuple(kind for kind, method in _OPERATOR_METHODS.items() if role in method.roles)
+    access = tuple(kind for kind, roles in _OPERATOR_ROLES.items() if role in roles)
     return EffectiveGrant(source="operator", reason=f"has the operator role {role_name(role)}", access=access)

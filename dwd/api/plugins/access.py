@@ -1,12 +1,15 @@
 """Defines which roles may call each method of a service. docs/rights.md lists all methods.
 
 Services that only nodes may call are recognized by their protobuf package. Every method of any other service must
-declare who may call it, and a test enforces that.
+declare who may call it, with the option in proto/dwd/admin/v1/options.proto. A test enforces that.
 
 Only admins may create join tokens for new nodes, because whoever runs a node holds the cluster's keys.
 """
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import frozen
@@ -39,6 +42,8 @@ class Access:
 
     `effect` is the category, such as read or admin, that decides how calls are audited. Set it only if
     `dwd.api.admin.rpc.middleware.calls` would infer the wrong one.
+
+    `is_harmless` says that the call itself cannot remove protection, and so never waits for an approval.
     """
 
     roles: frozenset[Role] = NOBODY
@@ -46,22 +51,24 @@ class Access:
     joiners: bool = False
     without_control: bool = False
     effect: Effect | None = None
+    is_harmless: bool = False
 
 
-STATUS = Access(roles=EVERYBODY, without_control=True)
-STATUS_OR_NODE = Access(roles=EVERYBODY, nodes=True, without_control=True)
 READ = Access(roles=EVERYBODY)
-READ_OR_NODE = Access(roles=EVERYBODY, nodes=True)
-OPERATE = Access(roles=RUNNING)
-OPERATE_OR_NODE = Access(roles=RUNNING, nodes=True)
-ADMIN = Access(roles=ADMINS)
-AUDIT = Access(roles=ADMINS | {Role.AUDITOR}, without_control=True, effect=Effect.INSPECT)
-NODES_ONLY = Access(nodes=True)
 LIST_OBJECTS = Access(roles=EVERYBODY, effect=Effect.LIST)
-STAT_OBJECT = Access(roles=EVERYBODY, effect=Effect.READ)
-GET_OBJECT = Access(roles=CONTENTS, effect=Effect.READ)
-PUT_OBJECT = Access(roles=RUNNING, effect=Effect.WRITE)
-SET_POLICY = Access(roles=RUNNING, effect=Effect.POLICY)
+
+
+def decode_access(option: Mapping[str, Any]) -> Access:
+    """Converts a method's `access` option, as `make proto` has written it to `dwd.pb.admin.access`."""
+    names = option.get("roles", ())
+    return Access(
+        roles=EVERYBODY if "EVERY_ROLE" in names else frozenset(Role[name] for name in names),
+        nodes=option.get("nodes", False),
+        joiners=option.get("joiners", False),
+        without_control=option.get("without_control", False),
+        effect=Effect[option["effect"]] if "effect" in option else None,
+        is_harmless="approval" in option,
+    )
 
 
 def make_role_error(role: Role, what: str, roles: frozenset[Role]) -> PermissionDenied:

@@ -11,11 +11,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import field
 from typing import Any
 
-from dwd.api.plugins.access import Access
+from dwd.api.plugins.access import Access, decode_access
 from dwd.base.frozen import frozen
 from dwd.base.settings.declaration import AnySetting
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.control.state import Part
+from dwd.pb.admin.access import SERVICES
 from dwd.runtime import lazy
 from dwd.runtime.pacing import PACE_DEFAULT
 
@@ -50,6 +51,13 @@ class Service:
 
     Calling such a method loads only its small servicer, not the full one in `build`.
     """
+
+
+def declare_service(name: str, build: str, *, builds: Mapping[str, str] | None = None) -> Service:
+    """Returns a service with the rights that its .proto file declares. Raises KeyError before `make proto` has run."""
+    proto, options = SERVICES[name]
+    access = {method: decode_access(option) for method, option in options.items()}
+    return Service(name=name, proto=proto, build=build, access=access, builds=builds or {})
 
 
 @frozen(kw_only=False)

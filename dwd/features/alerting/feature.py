@@ -2,8 +2,7 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS, EXPLAINERS
-from dwd.api.plugins.access import ADMIN, OPERATE, READ, STATUS, STATUS_OR_NODE
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
@@ -47,41 +46,8 @@ FEATURE = Feature(
     needs=("metrics",),
     start="dwd.features.alerting.wiring:start",
     services=(
-        Service(
-            name="AlertChannels",
-            proto="alert_channels",
-            build="dwd.features.alerting.api.channels:AlertChannelsServicer",
-            access={
-                "AddAlertChannel": ADMIN,
-                "ListAlertChannels": READ,
-                "GetAlertChannel": READ,
-                "RemoveAlertChannel": ADMIN,
-                "TestAlertChannels": OPERATE,
-            },
-        ),
-        Service(
-            name="Alerts",
-            proto="alerts",
-            build="dwd.features.alerting.api.servicer:AlertsServicer",
-            access={
-                "ListAlerts": STATUS,
-                "GetAlert": STATUS,
-                "AcknowledgeAlerts": OPERATE,
-                "ResolveAlerts": OPERATE,
-                "ListAlertHistory": STATUS,
-                "ListSilences": STATUS,
-                "AddSilence": OPERATE,
-                "EndSilence": OPERATE,
-                "ListAlertRules": STATUS_OR_NODE,
-                "TuneAlertRule": OPERATE,
-                "ListEscalations": STATUS,
-                "SetEscalation": OPERATE,
-                "RemoveEscalation": OPERATE,
-                "ListDeliveries": STATUS,
-                "RetryDeliveries": OPERATE,
-                "DropDeliveries": OPERATE,
-            },
-        ),
+        declare_service("AlertChannels", "dwd.features.alerting.api.channels:AlertChannelsServicer"),
+        declare_service("Alerts", "dwd.features.alerting.api.servicer:AlertsServicer"),
     ),
     workers=(
         # Any channel starts it, which loads the vendors' code. When an alert fires, the disk may no longer be readable.

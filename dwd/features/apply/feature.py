@@ -1,10 +1,8 @@
 """Declares the feature that exports a cluster's configuration to a file, and applies such a file to a cluster."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import ADMINS, EVERYBODY, OPERATE, READ, Access
-from dwd.api.plugins.feature import Feature, Service
+from dwd.api.plugins.feature import Feature, declare_service
 from dwd.meta.core.control.backup_rules import HISTORY, LeftOut
-from dwd.net.middleware.request import Effect
 
 OWN_KINDS = (
     Kind(
@@ -16,18 +14,6 @@ OWN_KINDS = (
 
 FEATURE = Feature(
     name="apply",
-    services=(
-        Service(
-            name="ClusterFile",
-            proto="cluster_file",
-            build="dwd.features.apply.api.servicer:ClusterFileServicer",
-            access={
-                "ExportClusterFile": Access(roles=EVERYBODY, effect=Effect.INSPECT),
-                "PlanClusterFile": READ,
-                "ApplyClusterFile": OPERATE,
-                "SetBucketSetting": Access(roles=ADMINS, effect=Effect.POLICY),
-            },
-        ),
-    ),
+    services=(declare_service("ClusterFile", "dwd.features.apply.api.servicer:ClusterFileServicer"),),
     extensions=(KINDS.add("dwd.features.apply.feature:OWN_KINDS"),),
 )

@@ -1,12 +1,14 @@
-"""Declares the admin methods, jobs and settings that cannot remove protection. The others have an assessor.
+"""Declares the jobs and settings that cannot remove protection. The others have an assessor.
 
 Protection is whatever keeps stored data recoverable, or reports that it no longer is. Access rights do not count.
-A test fails until each built-in name is declared. Added features use `Feature.removes_protection`.
+An admin method declares this in its .proto file. A test fails until each built-in name is declared.
+Added features use `Feature.removes_protection`.
 """
 
 from __future__ import annotations
 
-from dwd.api.plugins.registry import REGISTERED
+from dwd.api.plugins.access import PREFIX
+from dwd.api.plugins.registry import METHODS, REGISTERED
 from dwd.features.approvals.core.operation import Treatment
 
 
@@ -15,7 +17,8 @@ def find_declared_treatment(name: str) -> Treatment | None:
 
     An undeclared one never waits, so that features for earlier releases keep working. It alerts while a delay is set.
     """
-    if name in HARMLESS:
+    access = METHODS.get(PREFIX + name)
+    if name in HARMLESS or (access is not None and access.is_harmless):
         return None
     for feature in REGISTERED.values():
         if name in feature.removes_protection:
@@ -27,47 +30,11 @@ def _split_names(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
 
-_JUDGED_BY_EFFECT = _split_names("""
-BucketConfiguration/SetBucketConfiguration BucketRegions/SetBucketRegions ClusterFile/ApplyClusterFile
-ClusterFile/SetBucketSetting ClusterSettings/ChangeSettings Compliance/EnableFramework Devices/SetScrubPeriod
-Geo/SetBandwidth Healing/SetHealing Jobs/StartJob Keys/SetDefaults Lifecycle/SetLifecycleDay Profiles/SetTier
-Runbooks/StartRunbook runbook.run
-trash.period
-""")
-"""These only lead to other calls, jobs, settings or documents, each of which is judged.
+_JUDGED_BY_EFFECT = frozenset({"runbook.run", "trash.period"})
+"""A runbook only leads to other calls, each of which is judged.
 
 The period of the trash also depends on frameworks, so `dwd.features.approvals.trash` judges its effective value.
 """
-
-_METHODS = _split_names("""
-AccessReviews/AttestAccess AccessReviews/CancelAccessReview AccessReviews/ExpireAccess AccessReviews/OpenAccessReview
-Admin/CreateAccessKey Admin/CreateBucket Admin/CreateUser Admin/DeleteAccessKey Admin/DeleteBucket Admin/DeleteObject
-Admin/OpenNode
-Admin/DeleteUser Admin/PutObject Admin/SetAccessKey Admin/SetBucketOwner Admin/SetUser AlertChannels/TestAlertChannels
-Alerts/AcknowledgeAlerts Alerts/EndSilence Alerts/ResolveAlerts Alerts/RetryDeliveries Approvals/CancelApproval
-Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Backups/FlushBackupPolicy
-Browsing/DeleteListedObject Browsing/RestoreObjectVersion Browsing/UnshareObject BucketAccess/SetNewBuckets
-BucketConfiguration/SetBucketPolicy Bulk/CompleteUpload Bulk/OpenUpload Bulk/PutPart Compliance/AddGrant
-ClusterSettings/StoreTlsCertificate
-Compliance/AssignKey Compliance/CloseBreakGlass Compliance/ConfirmTotp Compliance/EnrollTotp Compliance/OpenBreakGlass
-Compliance/ReviewBreakGlass Compliance/RevokeGrant Compliance/RunSelfTests Conflicts/ResolveConflict
-Conflicts/SetConflictStrategy Consensus/ApplyRecovery Consensus/ChangeMembers Consensus/CompactGroup
-Consensus/TransferLeadership Console/CreateLink DataClasses/DecideClassProposal DataClasses/PlaceLegalHold
-Diagnosis/MeasurePart Drills/LendDrillIdentity Drills/SetCanaries Drills/StopDrills Failovers/SetAutoFailover
-Failovers/UndrainRegion Geo/RetryDeadLetters Geo/SyncRegions Healing/RetryRepairs Iam/AttachIamPolicy Iam/CreateIamGroup
-Iam/CreateIamRole Iam/DeleteIamGroup Iam/DeleteIamPolicy Iam/DeleteIamRole Iam/DeleteOidcProvider Iam/DetachIamPolicy
-Iam/PutIamPolicy Iam/PutOidcProvider Iam/SetIamDetails Iam/SetIamGroup Iam/SetIamRole Incidents/CloseIncident
-Incidents/OpenIncident Incidents/UpdateIncident Keys/CreateNamedKey Layouts/ApplyLayout Layouts/DropStagedLayout
-Layouts/PlanLayout Layouts/SetLayoutAutomatic Ldap/TestLdap Lifecycle/SetQuota Lifecycle/SetStorageClass
-Monitor/RemoveAllowance Monitor/Unlock Operators/RenewOperator RegionUpgrades/AllowRegionUpgrade
-RegionUpgrades/ApproveRegionWeight RegionUpgrades/WithdrawFromRegionUpgrade Regions/BelieveRoster Regions/InitRegion
-Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository Repositories/UnlockRepository
-Restores/ExtendVersionList Restores/ThrottleRestore
-Runbooks/AbandonRunbookScript Runbooks/AnswerRunbookStep Runbooks/ApproveRunbookStep Runbooks/ClaimRunbookScript
-Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/ReportRunbookScript Siem/TestSink Slos/ApplyObjectives
-Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken Topology/SetMaintenance
-Upgrades/PauseUpgrade Upgrades/ResumeUpgrade Validation/SetBucketRules
-""")
 
 _JOBS = _split_names("""
 authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy cluster.verify device.drain
@@ -104,7 +71,7 @@ s3.inline_bytes_max s3.other_domains s3.public_url s3.region s3.requests_per_sec
 """)
 """The switches of frameworks change only through methods, which are judged."""
 
-HARMLESS = _JUDGED_BY_EFFECT | _METHODS | _JOBS | _SETTINGS
+HARMLESS = _JUDGED_BY_EFFECT | _JOBS | _SETTINGS
 
 HARMLESS_DOCUMENTS = _split_names("""
 acl classification cors encryption-options migration notification ownership policy public-access-block rules tagging

@@ -1,8 +1,7 @@
 """Alerts all regions to destructive operations, and can make them wait for a second operator or a delay."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import ADMIN, OPERATE, READ
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service, has_records
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY
 from dwd.meta.core.control.state import Part
@@ -25,14 +24,7 @@ FEATURE = Feature(
     name="approvals",
     needs=("alerting",),
     start="dwd.features.approvals.guard:start",
-    services=(
-        Service(
-            name="Approvals",
-            proto="approvals",
-            build="dwd.features.approvals.api:ApprovalsServicer",
-            access={"ListApprovals": READ, "GetApproval": READ, "GrantApproval": ADMIN, "CancelApproval": OPERATE},
-        ),
-    ),
+    services=(declare_service("Approvals", "dwd.features.approvals.api:ApprovalsServicer"),),
     workers=(
         WorkerSpec(
             "approvals.share",

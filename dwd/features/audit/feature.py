@@ -2,8 +2,7 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import NODE_STATUS, RESERVATIONS, SETTINGS_CHECKS, SYSTEM_BUCKETS
-from dwd.api.plugins.access import ADMIN, AUDIT, OPERATE, READ, STATUS
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service, has_records
 from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.audit.recording.hook.levels import OBJECTS
@@ -48,31 +47,8 @@ FEATURE = Feature(
     needs=("alerting",),
     start="dwd.features.audit.wiring:start",
     services=(
-        Service(
-            name="Audit",
-            proto="audit",
-            build="dwd.features.audit.api.servicer:AuditServicer",
-            access={
-                "QueryAudit": AUDIT,
-                "FollowAudit": AUDIT,
-                "ExportAudit": AUDIT,
-                "ProveRecord": AUDIT,
-                "ReadAnchors": AUDIT,
-                "GetAuditStatus": STATUS,
-                "SealAudit": ADMIN,
-                "HoldAudit": ADMIN,
-                "RotateAuditKey": ADMIN,
-                "RestartAudit": ADMIN,
-                "AddAnchor": ADMIN,
-                "RemoveAnchor": ADMIN,
-            },
-        ),
-        Service(
-            name="Siem",
-            proto="siem",
-            build="dwd.features.audit.api.siem:SiemServicer",
-            access={"AddSink": ADMIN, "ListSinks": READ, "RemoveSink": ADMIN, "TestSink": OPERATE},
-        ),
+        declare_service("Audit", "dwd.features.audit.api.servicer:AuditServicer"),
+        declare_service("Siem", "dwd.features.audit.api.siem:SiemServicer"),
     ),
     workers=(
         WorkerSpec("audit.found", "dwd.features.audit.wiring:workers", wakes_on=TOPOLOGY),

@@ -2,8 +2,8 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS, RESERVATIONS
-from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ, Access
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import ADMINS, CONTENTS
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.backup.core.control_kinds import PAUSED
@@ -11,7 +11,6 @@ from dwd.features.backup.settings import VERIFY_BUDGET
 from dwd.features.backup.usage import has_restores, needs_notices, needs_sweeping, starts_from_backup
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Resumed, Saved
-from dwd.net.middleware.request import Effect
 from dwd.runtime.pacing import PACE_FULL
 
 OWN_KINDS = (
@@ -63,53 +62,18 @@ FEATURE = Feature(
     settings=(VERIFY_BUDGET,),
     start="dwd.features.backup.startup:start",
     services=(
-        Service(
-            name="Backups",
-            proto="backups",
-            build="dwd.features.backup.api.backups:BackupsServicer",
-            access={
-                "SetBackupPolicy": ADMIN,
-                "ListBackupPolicies": READ,
-                "RemoveBackupPolicy": ADMIN,
-                "FlushBackupPolicy": Access(roles=CONTENTS),
-                "GetFreeSpace": NODES_ONLY,
-                "InspectBackup": NODES_ONLY,
-                "ScanForBackup": NODES_ONLY,
-            },
+        declare_service(
+            "Backups",
+            "dwd.features.backup.api.backups:BackupsServicer",
             builds={
                 **dict.fromkeys(("GetFreeSpace", "ScanForBackup"), "dwd.features.backup.api.peers:PeerServicer"),
                 "InspectBackup": "dwd.features.backup.api.inspections:InspectionServicer",
             },
         ),
-        Service(
-            name="Repositories",
-            proto="repositories",
-            build="dwd.features.backup.api.repositories:RepositoriesServicer",
-            access={
-                "AddRepository": ADMIN,
-                "ChangeRecipients": ADMIN,
-                "HoldBackup": ADMIN,
-                "ListBackups": READ,
-                "ListRepositories": READ,
-                "ProbeDirectory": NODES_ONLY,
-                "RemoveRepository": ADMIN,
-                "ScheduleUpkeep": ADMIN,
-                "ShowRepository": READ,
-                "UnlockRepository": ADMIN,
-            },
-        ),
-        Service(
-            name="Restores",
-            proto="restores",
-            build="dwd.features.backup.api.restores:RestoresServicer",
-            access={
-                "GetRestore": READ,
-                "ListMissingVersions": Access(roles=ADMINS, effect=Effect.LIST),
-                "ExtendVersionList": ADMIN,
-                "ThrottleRestore": ADMIN,
-                "ProbeForRestore": NODES_ONLY,
-                "RestoreSlice": NODES_ONLY,
-            },
+        declare_service("Repositories", "dwd.features.backup.api.repositories:RepositoriesServicer"),
+        declare_service(
+            "Restores",
+            "dwd.features.backup.api.restores:RestoresServicer",
             builds=dict.fromkeys(
                 ("ProbeForRestore", "RestoreSlice"), "dwd.features.backup.api.restore_peers:RestorePeerServicer"
             ),

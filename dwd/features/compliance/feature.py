@@ -2,8 +2,8 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind, Replication
 from dwd.api.admin.points import KEY_IMPORTS, NOT_ROLLED_BACK, PERSONAL_KEYS, SETTINGS_CHECKS
-from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import ADMINS
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.api.points import CALLER_SESSION_LIMITS, CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.alerting.points import ALERT_RULES
@@ -17,8 +17,6 @@ from dwd.features.compliance.settings import (
 )
 from dwd.features.compliance.usage import TOTP_RECORDS, has_sessions, is_in_use, should_watch_settings
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, LeftOut, Saved
-from dwd.meta.core.control.rows import Role
-from dwd.net.middleware.request import Effect
 
 _EVIDENCE = LeftOut(
     "It is evidence about the lost cluster, and goes into evidence packages.",
@@ -86,85 +84,11 @@ FEATURE = Feature(
     needs=("alerting", "audit", "backup", "drills", "intrusion", "runbooks", "slo", "vulnerabilities"),
     start="dwd.features.compliance.startup:start",
     services=(
-        Service(
-            name="DataClasses",
-            proto="classes",
-            build="dwd.features.compliance.classification.api.servicer:DataClassesServicer",
-            access={
-                "ListClasses": READ,
-                "Classify": OPERATE,
-                "SetClassRetention": ADMIN,
-                "PlaceLegalHold": ADMIN,
-                "ReleaseLegalHold": ADMIN,
-                "PlanClassChange": READ,
-                "ListClassProposals": READ,
-                "DecideClassProposal": OPERATE,
-                "ListDisposals": READ,
-                "GetDisposal": READ,
-                "GetCrypto": READ,
-            },
-        ),
-        Service(
-            name="Compliance",
-            proto="compliance",
-            build="dwd.features.compliance.enforcement.api.servicer:ComplianceServicer",
-            access={
-                "PlanFramework": READ,
-                "EnableFramework": ADMIN,
-                "DisableFramework": ADMIN,
-                "GetComplianceStatus": READ,
-                "RunSelfTests": Access(roles=RUNNING | {Role.AUDITOR}),
-                "SignIn": Access(roles=EVERYBODY, without_control=True, effect=Effect.SIGN_IN),
-                "EnrollTotp": Access(roles=EVERYBODY, effect=Effect.ADMIN),
-                "ConfirmTotp": Access(roles=EVERYBODY, effect=Effect.ADMIN),
-                "RemoveTotp": ADMIN,
-                "ListSecondFactors": Access(roles=ADMINS | {Role.AUDITOR}),
-                "AssignKey": ADMIN,
-                "ListKeyHolders": READ,
-                "AddGrant": ADMIN,
-                "ListGrants": READ,
-                "RevokeGrant": ADMIN,
-                "OpenBreakGlass": OPERATE,
-                "ListBreakGlass": READ,
-                "CloseBreakGlass": OPERATE,
-                "ReviewBreakGlass": Access(roles=ADMINS | {Role.AUDITOR}),
-            },
-        ),
-        Service(
-            name="Incidents",
-            proto="incidents",
-            build="dwd.features.compliance.reports.api.incidents:IncidentsServicer",
-            access={
-                "OpenIncident": OPERATE,
-                "UpdateIncident": OPERATE,
-                "CloseIncident": OPERATE,
-                "ListIncidents": READ,
-                "GetIncident": READ,
-            },
-        ),
-        Service(
-            name="AccessReviews",
-            proto="reviews",
-            build="dwd.features.compliance.reports.api.reviews:AccessReviewsServicer",
-            access={
-                "ListAccess": READ,
-                "ListAccessReviews": READ,
-                "OpenAccessReview": ADMIN,
-                "AttestAccess": ADMIN,
-                "ExpireAccess": ADMIN,
-                "CancelAccessReview": ADMIN,
-            },
-        ),
-        Service(
-            name="Attestation",
-            proto="attestation",
-            build="dwd.features.compliance.reports.api.servicer:AttestationServicer",
-            access={
-                "ListControls": READ,
-                "GetComplianceReport": AUDIT,
-                "ExportEvidence": AUDIT,
-            },
-        ),
+        declare_service("DataClasses", "dwd.features.compliance.classification.api.servicer:DataClassesServicer"),
+        declare_service("Compliance", "dwd.features.compliance.enforcement.api.servicer:ComplianceServicer"),
+        declare_service("Incidents", "dwd.features.compliance.reports.api.incidents:IncidentsServicer"),
+        declare_service("AccessReviews", "dwd.features.compliance.reports.api.reviews:AccessReviewsServicer"),
+        declare_service("Attestation", "dwd.features.compliance.reports.api.servicer:AttestationServicer"),
     ),
     jobs=(JobSpec("class.dispose", ADMINS, "dwd.features.compliance.classification.disposal.wiring:job_kinds"),),
     workers=(

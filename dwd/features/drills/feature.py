@@ -8,8 +8,8 @@ from typing import Any
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import SYSTEM_BUCKETS
-from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import RUNNING
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.meta.core.control.backup_rules import HISTORY, TEMPORARY, LeftOut
 
@@ -60,21 +60,7 @@ OWN_KINDS = (
 FEATURE = Feature(
     name="drills",
     needs=("alerting", "backup", "slo"),
-    services=(
-        Service(
-            name="Drills",
-            proto="drills",
-            build="dwd.features.drills.api:DrillsServicer",
-            access={
-                "ListDrills": READ,
-                "GetDrillReport": READ,
-                "ScheduleDrill": OPERATE,
-                "SetCanaries": OPERATE,
-                "StopDrills": OPERATE,
-                "LendDrillIdentity": ADMIN,
-            },
-        ),
-    ),
+    services=(declare_service("Drills", "dwd.features.drills.api:DrillsServicer"),),
     jobs=(JobSpec("drill.run", RUNNING, "dwd.features.drills.wiring:job_kinds"),),
     workers=(
         WorkerSpec("dr.canary", _WORKERS, when=has_records("drill.canary")),

@@ -1,11 +1,9 @@
 """Detects attacks on the listeners, and throttles or locks out their sources."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import ADMIN, EVERYBODY, NODES_ONLY, STATUS, Access
-from dwd.api.plugins.feature import Feature, Service
+from dwd.api.plugins.feature import Feature, declare_service
 from dwd.features.intrusion.core.settings import SETTINGS
 from dwd.meta.core.control.backup_rules import DERIVED, TEMPORARY, Saved
-from dwd.net.middleware.request import Effect
 
 OWN_KINDS = (
     Kind(
@@ -23,24 +21,7 @@ FEATURE = Feature(
     name="intrusion",
     needs=("audit",),
     start="dwd.features.intrusion.wiring:intrusion_worker",
-    services=(
-        Service(
-            name="Monitor",
-            proto="monitor",
-            build="dwd.features.intrusion.api:MonitorServicer",
-            access={
-                "GetSecurityStatus": STATUS,
-                "ListSecurityEvents": Access(roles=EVERYBODY, effect=Effect.INSPECT),
-                "ListLockouts": STATUS,
-                "Unlock": ADMIN,
-                "ListAllowances": STATUS,
-                "AddAllowance": ADMIN,
-                "RemoveAllowance": ADMIN,
-                "ReportRequests": NODES_ONLY,
-                "TellFailing": NODES_ONLY,
-            },
-        ),
-    ),
+    services=(declare_service("Monitor", "dwd.features.intrusion.api:MonitorServicer"),),
     settings=SETTINGS,
     admin_only=("security.",),
     audited_fields="address comment credential detector detectors target",

@@ -4,8 +4,7 @@ from typing import Any
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind, Replication
 from dwd.api.admin.points import DIRECTORY_GROUPS
-from dwd.api.plugins.access import ADMIN, READ
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.backup_rules import TEMPORARY
@@ -43,14 +42,7 @@ OWN_KINDS = (
 FEATURE = Feature(
     name="ldap",
     needs=("alerting",),
-    services=(
-        Service(
-            name="Ldap",
-            proto="ldap",
-            build="dwd.features.ldap.api:LdapServicer",
-            access={"GetLdap": READ, "SetLdap": ADMIN, "DeleteLdap": ADMIN, "SetLdapSignOn": ADMIN, "TestLdap": ADMIN},
-        ),
-    ),
+    services=(declare_service("Ldap", "dwd.features.ldap.api:LdapServicer"),),
     workers=(
         WorkerSpec(
             "ldap.sync",

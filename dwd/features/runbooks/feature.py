@@ -1,8 +1,8 @@
 """Runs scripted procedures as durable jobs, with approvals."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import ADMIN, OPERATE, READ, RUNNING, STATUS
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import RUNNING
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY, Saved
@@ -26,28 +26,7 @@ OWN_KINDS = (
 FEATURE = Feature(
     name="runbooks",
     needs=("alerting", "audit", "backup"),
-    services=(
-        Service(
-            name="Runbooks",
-            proto="runbooks",
-            build="dwd.features.runbooks.api.servicer:RunbooksServicer",
-            access={
-                "ListRunbooks": STATUS,
-                "LintRunbook": STATUS,
-                "RehearseRunbook": STATUS,
-                "PutRunbook": ADMIN,  # it runs with the rights of whoever starts it, who may be an admin
-                "RemoveRunbook": ADMIN,
-                "StartRunbook": OPERATE,
-                "ListRunbookRuns": READ,
-                "GetRunbookRun": READ,
-                "ApproveRunbookStep": OPERATE,
-                "AnswerRunbookStep": OPERATE,
-                "ClaimRunbookScript": OPERATE,
-                "ReportRunbookScript": OPERATE,
-                "AbandonRunbookScript": OPERATE,
-            },
-        ),
-    ),
+    services=(declare_service("Runbooks", "dwd.features.runbooks.api.servicer:RunbooksServicer"),),
     jobs=(
         JobSpec(
             "runbook.run",

@@ -1,8 +1,7 @@
 """Counts requests against service level objectives, and tracks their error budgets."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import OPERATE, READ, STATUS
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service
 from dwd.api.points import CONSOLE_PAGES
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.alerting.points import ALERT_RULES
@@ -30,21 +29,7 @@ FEATURE = Feature(
     name="slo",
     needs=("alerting",),
     start="dwd.features.slo.wiring:start",
-    services=(
-        Service(
-            name="Slos",
-            proto="slos",
-            build="dwd.features.slo.api.servicer:SlosServicer",
-            access={
-                "ListObjectives": READ,
-                "ApplyObjectives": OPERATE,
-                "GetSloStatus": STATUS,
-                "ExplainObjective": STATUS,
-                "ListSloReports": STATUS,
-                "GetSloReport": STATUS,
-            },
-        ),
-    ),
+    services=(declare_service("Slos", "dwd.features.slo.api.servicer:SlosServicer"),),
     workers=(
         WorkerSpec(
             "slo.report",

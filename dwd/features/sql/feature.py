@@ -1,15 +1,13 @@
 """Declares the SQL feature, which runs queries on files in buckets and on the cluster's own state."""
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
-from dwd.api.plugins.access import EVERYBODY, OPERATE, READ, READ_OR_NODE, Access
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service
 from dwd.api.points import LISTENERS, REST_ENDPOINTS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
 from dwd.features.sql.config import Postgres
 from dwd.features.sql.service.settings import SETTINGS
 from dwd.features.sql.startup import BUILT
 from dwd.meta.core.control.backup_rules import HISTORY, Saved
-from dwd.net.middleware.request import Effect
 
 OWN_KINDS = (
     Kind(name="sql_views", title="SQL views", records={"sql.view": Saved("SQL view")}),
@@ -21,23 +19,8 @@ FEATURE = Feature(
     needs=("audit", "compliance", "intrusion"),
     start="dwd.features.sql.startup:start",
     services=(
-        Service(
-            name="Sql",
-            proto="sql",
-            build="dwd.features.sql.wiring:sql_servicer",
-            access={
-                "RunQuery": READ,  # the query and all that it reads are requests of their own
-                "ListQueries": READ_OR_NODE,
-                "CancelQuery": Access(roles=EVERYBODY, nodes=True, effect=Effect.ADMIN),
-                "GetSqlUsage": READ,
-            },
-        ),
-        Service(
-            name="SqlViews",
-            proto="sql_views",
-            build="dwd.features.sql.wiring:views_servicer",
-            access={"CreateView": OPERATE, "ListViews": READ, "GetView": READ, "DropView": OPERATE},
-        ),
+        declare_service("Sql", "dwd.features.sql.wiring:sql_servicer"),
+        declare_service("SqlViews", "dwd.features.sql.wiring:views_servicer"),
     ),
     workers=tuple(
         WorkerSpec(name, "dwd.features.sql.wiring:workers", when=lambda context: BUILT in context.components)

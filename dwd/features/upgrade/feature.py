@@ -2,13 +2,12 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_REASONS, CLUSTER_STATUS, EXPLAINERS
-from dwd.api.plugins.access import ADMIN, ADMINS, OPERATE, READ, RUNNING, STATUS, Access
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import ADMINS, RUNNING
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.features.alerting.points import ALERT_RULES, LEADER_SIGNALS
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.backup_rules import TEMPORARY
 from dwd.meta.core.control.state import Part
-from dwd.net.middleware.request import Effect
 
 OWN_KINDS = (
     Kind(
@@ -25,31 +24,8 @@ FEATURE = Feature(
     needs=("alerting", "audit", "backup", "metrics", "slo"),
     start="dwd.features.upgrade.startup:start",
     services=(
-        Service(
-            name="RegionUpgrades",
-            proto="region_upgrades",
-            build="dwd.features.upgrade.api.regions:RegionUpgradesServicer",
-            access={
-                "ShowRegionUpgrade": READ,
-                "ApproveRegionWeight": OPERATE,
-                "AllowRegionUpgrade": ADMIN,
-                "WithdrawFromRegionUpgrade": OPERATE,
-            },
-        ),
-        Service(
-            name="Upgrades",
-            proto="upgrades",
-            build="dwd.features.upgrade.api.servicer:UpgradesServicer",
-            access={
-                "CheckUpgrade": Access(roles=RUNNING, effect=Effect.INSPECT),
-                "ShowUpgrade": STATUS,
-                "ListUpgrades": STATUS,
-                "PauseUpgrade": OPERATE,
-                "ResumeUpgrade": OPERATE,
-                "ListMigrations": READ,
-                "RehearseMigrations": Access(roles=RUNNING, effect=Effect.INSPECT),
-            },
-        ),
+        declare_service("RegionUpgrades", "dwd.features.upgrade.api.regions:RegionUpgradesServicer"),
+        declare_service("Upgrades", "dwd.features.upgrade.api.servicer:UpgradesServicer"),
     ),
     jobs=(
         JobSpec("node.restart", RUNNING, _JOBS, costly_plan=True),

@@ -1,18 +1,10 @@
 """Declares the service behind `dwctl du`, and the worker that measures the buckets."""
 
-from dwd.api.plugins.access import LIST_OBJECTS, READ
-from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service
 
 FEATURE = Feature(
     name="usage",
     needs=("trash",),
-    services=(
-        Service(
-            name="DiskUsage",
-            proto="usage",
-            build="dwd.features.usage.api:DiskUsageServicer",
-            access={"ListBucketUsage": READ, "ListFolderUsage": LIST_OBJECTS},
-        ),
-    ),
+    services=(declare_service("DiskUsage", "dwd.features.usage.api:DiskUsageServicer"),),
     workers=(WorkerSpec("usage.sizes", "dwd.features.usage.sizes_worker:build_workers"),),
 )

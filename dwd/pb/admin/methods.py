@@ -43,6 +43,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import metrics_pb2
     from dwd.pb.admin.v1 import monitor_pb2
     from dwd.pb.admin.v1 import operators_pb2
+    from dwd.pb.admin.v1 import options_pb2
     from dwd.pb.admin.v1 import placement_pb2
     from dwd.pb.admin.v1 import profiles_pb2
     from dwd.pb.admin.v1 import region_upgrades_pb2

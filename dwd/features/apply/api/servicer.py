@@ -10,7 +10,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from dwd.api.admin.kinds.handler import load_handlers
 from dwd.api.admin.rpc.base import Context
-from dwd.api.plugins.access import OPERATE
+from dwd.api.plugins.access import RUNNING
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT
 from dwd.base.cluster_file.transfer import PAYLOAD_BYTES_MAX, build_size_error, pack_content, unpack_content
 from dwd.base.errors import Busy, Conflict, InvalidArgument, SafetyRefused
@@ -50,7 +50,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
             plan.notes += plan.not_compared
         reply = describe_plan(plan, despite_problems=request.compare)
         is_outdated = any((plan.managed - memory.managed, plan.gone, memory.expired, plan.managed & memory.disabling))
-        reply.needs_recording = is_outdated and self._context.role_of(peer_of(context)) in OPERATE.roles
+        reply.needs_recording = is_outdated and self._context.role_of(peer_of(context)) in RUNNING
         return reply
 
     async def ApplyClusterFile(self, request: pb.ClusterFileRequest, context: Context) -> pb.ClusterFilePlan:

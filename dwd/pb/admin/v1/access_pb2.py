@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/access.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe0\x01\n\x14\x45xplainAccessRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x46\n\nconditions\x18\x05 \x03(\x0b\x32\x32.dwd.admin.v1.ExplainAccessRequest.ConditionsEntry\x12\x12\n\naccess_key\x18\x06 \x01(\t\x1a\x31\n\x0f\x43onditionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"]\n\x12\x45xplainAccessReply\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x11\n\tstatement\x18\x03 \x01(\t\x12\x13\n\x0b\x61\x62sent_keys\x18\x04 \x03(\t\"#\n\x11ShowAccessRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\x86\x02\n\x0fShowAccessReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x11\n\townership\x18\x03 \x01(\t\x12\x0e\n\x06public\x18\x04 \x01(\x08\x12\x0f\n\x07\x62locked\x18\x05 \x03(\t\x12&\n\x07granted\x18\x06 \x03(\x0b\x32\x15.dwd.admin.v1.Granted\x12\x0e\n\x06policy\x18\x07 \x01(\t\x12\x39\n\x06sha256\x18\x08 \x03(\x0b\x32).dwd.admin.v1.ShowAccessReply.Sha256Entry\x1a-\n\x0bSha256Entry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\".\n\x07Granted\x12\x0f\n\x07grantee\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\"\xc2\x01\n\x0e\x45\x66\x66\x65\x63tiveGrant\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\r\n\x05login\x18\x02 \x01(\t\x12\x10\n\x08inactive\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65ss\x18\x05 \x03(\t\x12\x13\n\x0bkey_pattern\x18\x06 \x01(\t\x12\x13\n\x0b\x65xcept_keys\x18\x07 \x03(\t\x12\x12\n\nconditions\x18\x08 \x03(\t\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\"G\n\x17ListBucketGrantsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"h\n\x15ListBucketGrantsReply\x12,\n\x06grants\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.EffectiveGrant\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x12\n\nnext_after\x18\x03 \x01(\t\"C\n\x15ListUserGrantsRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"\xd1\x01\n\x13ListUserGrantsReply\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\r\n\x05login\x18\x02 \x01(\t\x12\x10\n\x08inactive\x18\x03 \x01(\t\x12\x13\n\x0b\x61\x63\x63\x65ss_keys\x18\x04 \x03(\t\x12\x0e\n\x06tokens\x18\x05 \x03(\t\x12\x15\n\rowned_buckets\x18\x06 \x03(\t\x12,\n\x06grants\x18\x07 \x03(\x0b\x32\x1c.dwd.admin.v1.EffectiveGrant\x12\r\n\x05notes\x18\x08 \x03(\t\x12\x12\n\nnext_after\x18\t \x01(\t\"\x16\n\x14GetNewBucketsRequest\"\x1d\n\nNewBuckets\x12\x0f\n\x07\x63lassic\x18\x01 \x01(\x08\x32\xd9\x05\n\x0c\x42ucketAccess\x12x\n\rExplainAccess\x12\".dwd.admin.v1.ExplainAccessRequest\x1a .dwd.admin.v1.ExplainAccessReply\"!\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/access:explain:\x01*\x12u\n\nShowAccess\x12\x1f.dwd.admin.v1.ShowAccessRequest\x1a\x1d.dwd.admin.v1.ShowAccessReply\"\'\x82\xd3\xe4\x93\x02!\x12\x1f/api/v1/buckets/{bucket}/access\x12\x87\x01\n\x10ListBucketGrants\x12%.dwd.admin.v1.ListBucketGrantsRequest\x1a#.dwd.admin.v1.ListBucketGrantsReply\"\'\x82\xd3\xe4\x93\x02!\x12\x1f/api/v1/buckets/{bucket}/grants\x12}\n\x0eListUserGrants\x12#.dwd.admin.v1.ListUserGrantsRequest\x1a!.dwd.admin.v1.ListUserGrantsReply\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/users/{user}/grants\x12j\n\rGetNewBuckets\x12\".dwd.admin.v1.GetNewBucketsRequest\x1a\x18.dwd.admin.v1.NewBuckets\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/new-buckets\x12\x63\n\rSetNewBuckets\x12\x18.dwd.admin.v1.NewBuckets\x1a\x18.dwd.admin.v1.NewBuckets\"\x1e\x82\xd3\xe4\x93\x02\x18\x1a\x13/api/v1/new-buckets:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/access.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xe0\x01\n\x14\x45xplainAccessRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x46\n\nconditions\x18\x05 \x03(\x0b\x32\x32.dwd.admin.v1.ExplainAccessRequest.ConditionsEntry\x12\x12\n\naccess_key\x18\x06 \x01(\t\x1a\x31\n\x0f\x43onditionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"]\n\x12\x45xplainAccessReply\x12\x0f\n\x07\x61llowed\x18\x01 \x01(\x08\x12\x0e\n\x06reason\x18\x02 \x01(\t\x12\x11\n\tstatement\x18\x03 \x01(\t\x12\x13\n\x0b\x61\x62sent_keys\x18\x04 \x03(\t\"#\n\x11ShowAccessRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\x86\x02\n\x0fShowAccessReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x11\n\townership\x18\x03 \x01(\t\x12\x0e\n\x06public\x18\x04 \x01(\x08\x12\x0f\n\x07\x62locked\x18\x05 \x03(\t\x12&\n\x07granted\x18\x06 \x03(\x0b\x32\x15.dwd.admin.v1.Granted\x12\x0e\n\x06policy\x18\x07 \x01(\t\x12\x39\n\x06sha256\x18\x08 \x03(\x0b\x32).dwd.admin.v1.ShowAccessReply.Sha256Entry\x1a-\n\x0bSha256Entry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\".\n\x07Granted\x12\x0f\n\x07grantee\x18\x01 \x01(\t\x12\x12\n\npermission\x18\x02 \x01(\t\"\xc2\x01\n\x0e\x45\x66\x66\x65\x63tiveGrant\x12\x11\n\tprincipal\x18\x01 \x01(\t\x12\r\n\x05login\x18\x02 \x01(\t\x12\x10\n\x08inactive\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65ss\x18\x05 \x03(\t\x12\x13\n\x0bkey_pattern\x18\x06 \x01(\t\x12\x13\n\x0b\x65xcept_keys\x18\x07 \x03(\t\x12\x12\n\nconditions\x18\x08 \x03(\t\x12\x0e\n\x06source\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\"G\n\x17ListBucketGrantsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"h\n\x15ListBucketGrantsReply\x12,\n\x06grants\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.EffectiveGrant\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x12\n\nnext_after\x18\x03 \x01(\t\"C\n\x15ListUserGrantsRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\x12\r\n\x05limit\x18\x03 \x01(\r\"\xd1\x01\n\x13ListUserGrantsReply\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\r\n\x05login\x18\x02 \x01(\t\x12\x10\n\x08inactive\x18\x03 \x01(\t\x12\x13\n\x0b\x61\x63\x63\x65ss_keys\x18\x04 \x03(\t\x12\x0e\n\x06tokens\x18\x05 \x03(\t\x12\x15\n\rowned_buckets\x18\x06 \x03(\t\x12,\n\x06grants\x18\x07 \x03(\x0b\x32\x1c.dwd.admin.v1.EffectiveGrant\x12\r\n\x05notes\x18\x08 \x03(\t\x12\x12\n\nnext_after\x18\t \x01(\t\"\x16\n\x14GetNewBucketsRequest\"\x1d\n\nNewBuckets\x12\x0f\n\x07\x63lassic\x18\x01 \x01(\x08\x32\x8b\x06\n\x0c\x42ucketAccess\x12\x7f\n\rExplainAccess\x12\".dwd.admin.v1.ExplainAccessRequest\x1a .dwd.admin.v1.ExplainAccessReply\"(\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/access:explain:\x01*\x12|\n\nShowAccess\x12\x1f.dwd.admin.v1.ShowAccessRequest\x1a\x1d.dwd.admin.v1.ShowAccessReply\".\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02!\x12\x1f/api/v1/buckets/{bucket}/access\x12\x90\x01\n\x10ListBucketGrants\x12%.dwd.admin.v1.ListBucketGrantsRequest\x1a#.dwd.admin.v1.ListBucketGrantsReply\"0\x8a\xb5\x18\x05\n\x01\x01(\x07\x82\xd3\xe4\x93\x02!\x12\x1f/api/v1/buckets/{bucket}/grants\x12\x86\x01\n\x0eListUserGrants\x12#.dwd.admin.v1.ListUserGrantsRequest\x1a!.dwd.admin.v1.ListUserGrantsReply\",\x8a\xb5\x18\x05\n\x01\x01(\x07\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/users/{user}/grants\x12q\n\rGetNewBuckets\x12\".dwd.admin.v1.GetNewBucketsRequest\x1a\x18.dwd.admin.v1.NewBuckets\"\"\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/new-buckets\x12m\n\rSetNewBuckets\x12\x18.dwd.admin.v1.NewBuckets\x1a\x18.dwd.admin.v1.NewBuckets\"(\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x18\x1a\x13/api/v1/new-buckets:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,45 +38,45 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SHOWACCESSREPLY_SHA256ENTRY']._loaded_options = None
   _globals['_SHOWACCESSREPLY_SHA256ENTRY']._serialized_options = b'8\001'
   _globals['_BUCKETACCESS'].methods_by_name['ExplainAccess']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['ExplainAccess']._serialized_options = b'\202\323\344\223\002\033\"\026/api/v1/access:explain:\001*'
+  _globals['_BUCKETACCESS'].methods_by_name['ExplainAccess']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\033\"\026/api/v1/access:explain:\001*'
   _globals['_BUCKETACCESS'].methods_by_name['ShowAccess']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['ShowAccess']._serialized_options = b'\202\323\344\223\002!\022\037/api/v1/buckets/{bucket}/access'
+  _globals['_BUCKETACCESS'].methods_by_name['ShowAccess']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002!\022\037/api/v1/buckets/{bucket}/access'
   _globals['_BUCKETACCESS'].methods_by_name['ListBucketGrants']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['ListBucketGrants']._serialized_options = b'\202\323\344\223\002!\022\037/api/v1/buckets/{bucket}/grants'
+  _globals['_BUCKETACCESS'].methods_by_name['ListBucketGrants']._serialized_options = b'\212\265\030\005\n\001\001(\007\202\323\344\223\002!\022\037/api/v1/buckets/{bucket}/grants'
   _globals['_BUCKETACCESS'].methods_by_name['ListUserGrants']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['ListUserGrants']._serialized_options = b'\202\323\344\223\002\035\022\033/api/v1/users/{user}/grants'
+  _globals['_BUCKETACCESS'].methods_by_name['ListUserGrants']._serialized_options = b'\212\265\030\005\n\001\001(\007\202\323\344\223\002\035\022\033/api/v1/users/{user}/grants'
   _globals['_BUCKETACCESS'].methods_by_name['GetNewBuckets']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['GetNewBuckets']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/new-buckets'
+  _globals['_BUCKETACCESS'].methods_by_name['GetNewBuckets']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\025\022\023/api/v1/new-buckets'
   _globals['_BUCKETACCESS'].methods_by_name['SetNewBuckets']._loaded_options = None
-  _globals['_BUCKETACCESS'].methods_by_name['SetNewBuckets']._serialized_options = b'\202\323\344\223\002\030\032\023/api/v1/new-buckets:\001*'
-  _globals['_EXPLAINACCESSREQUEST']._serialized_start=74
-  _globals['_EXPLAINACCESSREQUEST']._serialized_end=298
-  _globals['_EXPLAINACCESSREQUEST_CONDITIONSENTRY']._serialized_start=249
-  _globals['_EXPLAINACCESSREQUEST_CONDITIONSENTRY']._serialized_end=298
-  _globals['_EXPLAINACCESSREPLY']._serialized_start=300
-  _globals['_EXPLAINACCESSREPLY']._serialized_end=393
-  _globals['_SHOWACCESSREQUEST']._serialized_start=395
-  _globals['_SHOWACCESSREQUEST']._serialized_end=430
-  _globals['_SHOWACCESSREPLY']._serialized_start=433
-  _globals['_SHOWACCESSREPLY']._serialized_end=695
-  _globals['_SHOWACCESSREPLY_SHA256ENTRY']._serialized_start=650
-  _globals['_SHOWACCESSREPLY_SHA256ENTRY']._serialized_end=695
-  _globals['_GRANTED']._serialized_start=697
-  _globals['_GRANTED']._serialized_end=743
-  _globals['_EFFECTIVEGRANT']._serialized_start=746
-  _globals['_EFFECTIVEGRANT']._serialized_end=940
-  _globals['_LISTBUCKETGRANTSREQUEST']._serialized_start=942
-  _globals['_LISTBUCKETGRANTSREQUEST']._serialized_end=1013
-  _globals['_LISTBUCKETGRANTSREPLY']._serialized_start=1015
-  _globals['_LISTBUCKETGRANTSREPLY']._serialized_end=1119
-  _globals['_LISTUSERGRANTSREQUEST']._serialized_start=1121
-  _globals['_LISTUSERGRANTSREQUEST']._serialized_end=1188
-  _globals['_LISTUSERGRANTSREPLY']._serialized_start=1191
-  _globals['_LISTUSERGRANTSREPLY']._serialized_end=1400
-  _globals['_GETNEWBUCKETSREQUEST']._serialized_start=1402
-  _globals['_GETNEWBUCKETSREQUEST']._serialized_end=1424
-  _globals['_NEWBUCKETS']._serialized_start=1426
-  _globals['_NEWBUCKETS']._serialized_end=1455
-  _globals['_BUCKETACCESS']._serialized_start=1458
-  _globals['_BUCKETACCESS']._serialized_end=2187
+  _globals['_BUCKETACCESS'].methods_by_name['SetNewBuckets']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\030\032\023/api/v1/new-buckets:\001*'
+  _globals['_EXPLAINACCESSREQUEST']._serialized_start=102
+  _globals['_EXPLAINACCESSREQUEST']._serialized_end=326
+  _globals['_EXPLAINACCESSREQUEST_CONDITIONSENTRY']._serialized_start=277
+  _globals['_EXPLAINACCESSREQUEST_CONDITIONSENTRY']._serialized_end=326
+  _globals['_EXPLAINACCESSREPLY']._serialized_start=328
+  _globals['_EXPLAINACCESSREPLY']._serialized_end=421
+  _globals['_SHOWACCESSREQUEST']._serialized_start=423
+  _globals['_SHOWACCESSREQUEST']._serialized_end=458
+  _globals['_SHOWACCESSREPLY']._serialized_start=461
+  _globals['_SHOWACCESSREPLY']._serialized_end=723
+  _globals['_SHOWACCESSREPLY_SHA256ENTRY']._serialized_start=678
+  _globals['_SHOWACCESSREPLY_SHA256ENTRY']._serialized_end=723
+  _globals['_GRANTED']._serialized_start=725
+  _globals['_GRANTED']._serialized_end=771
+  _globals['_EFFECTIVEGRANT']._serialized_start=774
+  _globals['_EFFECTIVEGRANT']._serialized_end=968
+  _globals['_LISTBUCKETGRANTSREQUEST']._serialized_start=970
+  _globals['_LISTBUCKETGRANTSREQUEST']._serialized_end=1041
+  _globals['_LISTBUCKETGRANTSREPLY']._serialized_start=1043
+  _globals['_LISTBUCKETGRANTSREPLY']._serialized_end=1147
+  _globals['_LISTUSERGRANTSREQUEST']._serialized_start=1149
+  _globals['_LISTUSERGRANTSREQUEST']._serialized_end=1216
+  _globals['_LISTUSERGRANTSREPLY']._serialized_start=1219
+  _globals['_LISTUSERGRANTSREPLY']._serialized_end=1428
+  _globals['_GETNEWBUCKETSREQUEST']._serialized_start=1430
+  _globals['_GETNEWBUCKETSREQUEST']._serialized_end=1452
+  _globals['_NEWBUCKETS']._serialized_start=1454
+  _globals['_NEWBUCKETS']._serialized_end=1483
+  _globals['_BUCKETACCESS']._serialized_start=1486
+  _globals['_BUCKETACCESS']._serialized_end=2265
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/advisories.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"o\n\x11SoftwareComponent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0b\n\x03\x63pe\x18\x03 \x01(\t\x12\x0e\n\x06places\x18\x04 \x03(\t\x12\x0f\n\x07licence\x18\x05 \x01(\t\x12\r\n\x05needs\x18\x06 \x03(\t\"$\n\x13GetInventoryRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"N\n\tInventory\x12\x33\n\ncomponents\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.SoftwareComponent\x12\x0c\n\x04gaps\x18\x02 \x03(\t\"!\n\x10ListScansRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"\x86\x01\n\x08NodeScan\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07verdict\x18\x02 \x01(\t\x12\x12\n\nconfigured\x18\x03 \x01(\x08\x12\x17\n\x0fscanned_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07sources\x18\x05 \x03(\t\x12\x0e\n\x06\x64oubts\x18\x06 \x03(\t\x12\r\n\x05notes\x18\x07 \x03(\t\"\xe1\x01\n\x0bScanFinding\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\x32\n\tcomponent\x18\x03 \x01(\x0b\x32\x1f.dwd.admin.v1.SoftwareComponent\x12\x0f\n\x07summary\x18\x04 \x01(\t\x12\x10\n\x08severity\x18\x05 \x01(\t\x12\x12\n\x05score\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x0e\n\x06vector\x18\x07 \x01(\t\x12\x10\n\x08\x66ixed_in\x18\x08 \x01(\t\x12\x0f\n\x07ignored\x18\t \x01(\t\x12\r\n\x05\x66\x61ils\x18\n \x01(\x08\x42\x08\n\x06_score\"d\n\x0eListScansReply\x12%\n\x05scans\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.NodeScan\x12+\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.ScanFinding2\xe7\x01\n\nAdvisories\x12n\n\x0cGetInventory\x12!.dwd.admin.v1.GetInventoryRequest\x1a\x17.dwd.admin.v1.Inventory\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/security/inventory\x12i\n\tListScans\x12\x1e.dwd.admin.v1.ListScansRequest\x1a\x1c.dwd.admin.v1.ListScansReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/security/scansb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/advisories.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"o\n\x11SoftwareComponent\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0b\n\x03\x63pe\x18\x03 \x01(\t\x12\x0e\n\x06places\x18\x04 \x03(\t\x12\x0f\n\x07licence\x18\x05 \x01(\t\x12\r\n\x05needs\x18\x06 \x03(\t\"$\n\x13GetInventoryRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"N\n\tInventory\x12\x33\n\ncomponents\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.SoftwareComponent\x12\x0c\n\x04gaps\x18\x02 \x03(\t\"!\n\x10ListScansRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"\x86\x01\n\x08NodeScan\x12\x0c\n\x04node\x18\x01 \x01(\t\x12\x0f\n\x07verdict\x18\x02 \x01(\t\x12\x12\n\nconfigured\x18\x03 \x01(\x08\x12\x17\n\x0fscanned_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07sources\x18\x05 \x03(\t\x12\x0e\n\x06\x64oubts\x18\x06 \x03(\t\x12\r\n\x05notes\x18\x07 \x03(\t\"\xe1\x01\n\x0bScanFinding\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x61liases\x18\x02 \x03(\t\x12\x32\n\tcomponent\x18\x03 \x01(\x0b\x32\x1f.dwd.admin.v1.SoftwareComponent\x12\x0f\n\x07summary\x18\x04 \x01(\t\x12\x10\n\x08severity\x18\x05 \x01(\t\x12\x12\n\x05score\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x0e\n\x06vector\x18\x07 \x01(\t\x12\x10\n\x08\x66ixed_in\x18\x08 \x01(\t\x12\x0f\n\x07ignored\x18\t \x01(\t\x12\r\n\x05\x66\x61ils\x18\n \x01(\x08\x42\x08\n\x06_score\"d\n\x0eListScansReply\x12%\n\x05scans\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.NodeScan\x12+\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.ScanFinding2\xf9\x01\n\nAdvisories\x12w\n\x0cGetInventory\x12!.dwd.admin.v1.GetInventoryRequest\x1a\x17.dwd.admin.v1.Inventory\"+\x8a\xb5\x18\x05\n\x01\x01\x10\x01\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/security/inventory\x12r\n\tListScans\x12\x1e.dwd.admin.v1.ListScansRequest\x1a\x1c.dwd.admin.v1.ListScansReply\"\'\x8a\xb5\x18\x05\n\x01\x01\x10\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/security/scansb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +34,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.advisories_pb2
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ADVISORIES'].methods_by_name['GetInventory']._loaded_options = None
-  _globals['_ADVISORIES'].methods_by_name['GetInventory']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/security/inventory'
+  _globals['_ADVISORIES'].methods_by_name['GetInventory']._serialized_options = b'\212\265\030\005\n\001\001\020\001\202\323\344\223\002\034\022\032/api/v1/security/inventory'
   _globals['_ADVISORIES'].methods_by_name['ListScans']._loaded_options = None
-  _globals['_ADVISORIES'].methods_by_name['ListScans']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/security/scans'
-  _globals['_SOFTWARECOMPONENT']._serialized_start=77
-  _globals['_SOFTWARECOMPONENT']._serialized_end=188
-  _globals['_GETINVENTORYREQUEST']._serialized_start=190
-  _globals['_GETINVENTORYREQUEST']._serialized_end=226
-  _globals['_INVENTORY']._serialized_start=228
-  _globals['_INVENTORY']._serialized_end=306
-  _globals['_LISTSCANSREQUEST']._serialized_start=308
-  _globals['_LISTSCANSREQUEST']._serialized_end=341
-  _globals['_NODESCAN']._serialized_start=344
-  _globals['_NODESCAN']._serialized_end=478
-  _globals['_SCANFINDING']._serialized_start=481
-  _globals['_SCANFINDING']._serialized_end=706
-  _globals['_LISTSCANSREPLY']._serialized_start=708
-  _globals['_LISTSCANSREPLY']._serialized_end=808
-  _globals['_ADVISORIES']._serialized_start=811
-  _globals['_ADVISORIES']._serialized_end=1042
+  _globals['_ADVISORIES'].methods_by_name['ListScans']._serialized_options = b'\212\265\030\005\n\001\001\020\001\202\323\344\223\002\030\022\026/api/v1/security/scans'
+  _globals['_SOFTWARECOMPONENT']._serialized_start=105
+  _globals['_SOFTWARECOMPONENT']._serialized_end=216
+  _globals['_GETINVENTORYREQUEST']._serialized_start=218
+  _globals['_GETINVENTORYREQUEST']._serialized_end=254
+  _globals['_INVENTORY']._serialized_start=256
+  _globals['_INVENTORY']._serialized_end=334
+  _globals['_LISTSCANSREQUEST']._serialized_start=336
+  _globals['_LISTSCANSREQUEST']._serialized_end=369
+  _globals['_NODESCAN']._serialized_start=372
+  _globals['_NODESCAN']._serialized_end=506
+  _globals['_SCANFINDING']._serialized_start=509
+  _globals['_SCANFINDING']._serialized_end=734
+  _globals['_LISTSCANSREPLY']._serialized_start=736
+  _globals['_LISTSCANSREPLY']._serialized_end=836
+  _globals['_ADVISORIES']._serialized_start=839
+  _globals['_ADVISORIES']._serialized_end=1088
 # @@protoc_insertion_point(module_scope)

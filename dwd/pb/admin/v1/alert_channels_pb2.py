@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!dwd/admin/v1/alert_channels.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xbf\x02\n\x16\x41\x64\x64\x41lertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\x12\x12\n\nsecret_url\x18\x04 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x05 \x01(\t\x12\n\n\x02\x65u\x18\x06 \x01(\x08\x12\x12\n\nseverities\x18\x07 \x03(\t\x12\x10\n\x08matchers\x18\x08 \x03(\t\x12\x0f\n\x07reports\x18\t \x01(\x08\x12\x10\n\x08networks\x18\n \x03(\t\x12\x11\n\tauthority\x18\x0b \x01(\x0c\x12/\n\x08opsgenie\x18\x0c \x01(\x0b\x32\x1d.dwd.admin.v1.OpsGenieOptions\x12)\n\x05\x65mail\x18\r \x01(\x0b\x32\x1a.dwd.admin.v1.EmailOptions\x12\x0f\n\x07replace\x18\x0e \x01(\x08\"\xca\x01\n\x0fOpsGenieOptions\x12\r\n\x05teams\x18\x01 \x03(\t\x12\x11\n\tschedules\x18\x02 \x03(\t\x12\x0c\n\x04tags\x18\x03 \x03(\t\x12\x41\n\npriorities\x18\x04 \x03(\x0b\x32-.dwd.admin.v1.OpsGenieOptions.PrioritiesEntry\x12\x11\n\theartbeat\x18\x05 \x01(\t\x1a\x31\n\x0fPrioritiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x0c\x45mailOptions\x12\x0e\n\x06sender\x18\x01 \x01(\t\x12\x12\n\nrecipients\x18\x02 \x03(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\"\xa5\x02\n\x0c\x41lertChannel\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x12\n\nseverities\x18\x04 \x03(\t\x12\x10\n\x08matchers\x18\x05 \x03(\t\x12\x0f\n\x07reports\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x15\n\rown_authority\x18\x08 \x01(\x08\x12/\n\x08opsgenie\x18\t \x01(\x0b\x32\x1d.dwd.admin.v1.OpsGenieOptions\x12)\n\x05\x65mail\x18\n \x01(\x0b\x32\x1a.dwd.admin.v1.EmailOptions\x12\x17\n\x0f\x63hanged_unix_ms\x18\x0b \x01(\x03\x12\x12\n\nchanged_by\x18\x0c \x01(\t\"\x1a\n\x18ListAlertChannelsRequest\"F\n\x16ListAlertChannelsReply\x12,\n\x08\x63hannels\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.AlertChannel\"&\n\x16GetAlertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x19RemoveAlertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17RemoveAlertChannelReply\"O\n\x18TestAlertChannelsRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x12\n\nleave_open\x18\x03 \x01(\x08\"W\n\x16TestAlertChannelsReply\x12/\n\x07results\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.AlertChannelTest\x12\x0c\n\x04node\x18\x02 \x01(\t\"c\n\x10\x41lertChannelTest\x12\x0f\n\x07\x63hannel\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\x12\x0f\n\x07seconds\x18\x05 \x01(\x01\x32\xa1\x05\n\rAlertChannels\x12v\n\x0f\x41\x64\x64\x41lertChannel\x12$.dwd.admin.v1.AddAlertChannelRequest\x1a\x1a.dwd.admin.v1.AlertChannel\"!\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/alert-channels:\x01*\x12\x81\x01\n\x11ListAlertChannels\x12&.dwd.admin.v1.ListAlertChannelsRequest\x1a$.dwd.admin.v1.ListAlertChannelsReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/alert-channels\x12z\n\x0fGetAlertChannel\x12$.dwd.admin.v1.GetAlertChannelRequest\x1a\x1a.dwd.admin.v1.AlertChannel\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/alert-channels/{name}\x12\x8b\x01\n\x12RemoveAlertChannel\x12\'.dwd.admin.v1.RemoveAlertChannelRequest\x1a%.dwd.admin.v1.RemoveAlertChannelReply\"%\x82\xd3\xe4\x93\x02\x1f*\x1d/api/v1/alert-channels/{name}\x12\x89\x01\n\x11TestAlertChannels\x12&.dwd.admin.v1.TestAlertChannelsRequest\x1a$.dwd.admin.v1.TestAlertChannelsReply\"&\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/alert-channel-tests:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!dwd/admin/v1/alert_channels.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xbf\x02\n\x16\x41\x64\x64\x41lertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06secret\x18\x03 \x01(\t\x12\x12\n\nsecret_url\x18\x04 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x05 \x01(\t\x12\n\n\x02\x65u\x18\x06 \x01(\x08\x12\x12\n\nseverities\x18\x07 \x03(\t\x12\x10\n\x08matchers\x18\x08 \x03(\t\x12\x0f\n\x07reports\x18\t \x01(\x08\x12\x10\n\x08networks\x18\n \x03(\t\x12\x11\n\tauthority\x18\x0b \x01(\x0c\x12/\n\x08opsgenie\x18\x0c \x01(\x0b\x32\x1d.dwd.admin.v1.OpsGenieOptions\x12)\n\x05\x65mail\x18\r \x01(\x0b\x32\x1a.dwd.admin.v1.EmailOptions\x12\x0f\n\x07replace\x18\x0e \x01(\x08\"\xca\x01\n\x0fOpsGenieOptions\x12\r\n\x05teams\x18\x01 \x03(\t\x12\x11\n\tschedules\x18\x02 \x03(\t\x12\x0c\n\x04tags\x18\x03 \x03(\t\x12\x41\n\npriorities\x18\x04 \x03(\x0b\x32-.dwd.admin.v1.OpsGenieOptions.PrioritiesEntry\x12\x11\n\theartbeat\x18\x05 \x01(\t\x1a\x31\n\x0fPrioritiesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x0c\x45mailOptions\x12\x0e\n\x06sender\x18\x01 \x01(\t\x12\x12\n\nrecipients\x18\x02 \x03(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\"\xa5\x02\n\x0c\x41lertChannel\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x12\n\nseverities\x18\x04 \x03(\t\x12\x10\n\x08matchers\x18\x05 \x03(\t\x12\x0f\n\x07reports\x18\x06 \x01(\x08\x12\x10\n\x08networks\x18\x07 \x03(\t\x12\x15\n\rown_authority\x18\x08 \x01(\x08\x12/\n\x08opsgenie\x18\t \x01(\x0b\x32\x1d.dwd.admin.v1.OpsGenieOptions\x12)\n\x05\x65mail\x18\n \x01(\x0b\x32\x1a.dwd.admin.v1.EmailOptions\x12\x17\n\x0f\x63hanged_unix_ms\x18\x0b \x01(\x03\x12\x12\n\nchanged_by\x18\x0c \x01(\t\"\x1a\n\x18ListAlertChannelsRequest\"F\n\x16ListAlertChannelsReply\x12,\n\x08\x63hannels\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.AlertChannel\"&\n\x16GetAlertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x19RemoveAlertChannelRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17RemoveAlertChannelReply\"O\n\x18TestAlertChannelsRequest\x12\r\n\x05names\x18\x01 \x03(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x12\n\nleave_open\x18\x03 \x01(\x08\"W\n\x16TestAlertChannelsReply\x12/\n\x07results\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.AlertChannelTest\x12\x0c\n\x04node\x18\x02 \x01(\t\"c\n\x10\x41lertChannelTest\x12\x0f\n\x07\x63hannel\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\x12\x0f\n\x07seconds\x18\x05 \x01(\x01\x32\xc8\x05\n\rAlertChannels\x12}\n\x0f\x41\x64\x64\x41lertChannel\x12$.dwd.admin.v1.AddAlertChannelRequest\x1a\x1a.dwd.admin.v1.AlertChannel\"(\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/alert-channels:\x01*\x12\x88\x01\n\x11ListAlertChannels\x12&.dwd.admin.v1.ListAlertChannelsRequest\x1a$.dwd.admin.v1.ListAlertChannelsReply\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/alert-channels\x12\x81\x01\n\x0fGetAlertChannel\x12$.dwd.admin.v1.GetAlertChannelRequest\x1a\x1a.dwd.admin.v1.AlertChannel\",\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/alert-channels/{name}\x12\x92\x01\n\x12RemoveAlertChannel\x12\'.dwd.admin.v1.RemoveAlertChannelRequest\x1a%.dwd.admin.v1.RemoveAlertChannelReply\",\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1f*\x1d/api/v1/alert-channels/{name}\x12\x93\x01\n\x11TestAlertChannels\x12&.dwd.admin.v1.TestAlertChannelsRequest\x1a$.dwd.admin.v1.TestAlertChannelsReply\"0\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/alert-channel-tests:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,41 +36,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._loaded_options = None
   _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._serialized_options = b'8\001'
   _globals['_ALERTCHANNELS'].methods_by_name['AddAlertChannel']._loaded_options = None
-  _globals['_ALERTCHANNELS'].methods_by_name['AddAlertChannel']._serialized_options = b'\202\323\344\223\002\033\"\026/api/v1/alert-channels:\001*'
+  _globals['_ALERTCHANNELS'].methods_by_name['AddAlertChannel']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\033\"\026/api/v1/alert-channels:\001*'
   _globals['_ALERTCHANNELS'].methods_by_name['ListAlertChannels']._loaded_options = None
-  _globals['_ALERTCHANNELS'].methods_by_name['ListAlertChannels']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/alert-channels'
+  _globals['_ALERTCHANNELS'].methods_by_name['ListAlertChannels']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/alert-channels'
   _globals['_ALERTCHANNELS'].methods_by_name['GetAlertChannel']._loaded_options = None
-  _globals['_ALERTCHANNELS'].methods_by_name['GetAlertChannel']._serialized_options = b'\202\323\344\223\002\037\022\035/api/v1/alert-channels/{name}'
+  _globals['_ALERTCHANNELS'].methods_by_name['GetAlertChannel']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\037\022\035/api/v1/alert-channels/{name}'
   _globals['_ALERTCHANNELS'].methods_by_name['RemoveAlertChannel']._loaded_options = None
-  _globals['_ALERTCHANNELS'].methods_by_name['RemoveAlertChannel']._serialized_options = b'\202\323\344\223\002\037*\035/api/v1/alert-channels/{name}'
+  _globals['_ALERTCHANNELS'].methods_by_name['RemoveAlertChannel']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\037*\035/api/v1/alert-channels/{name}'
   _globals['_ALERTCHANNELS'].methods_by_name['TestAlertChannels']._loaded_options = None
-  _globals['_ALERTCHANNELS'].methods_by_name['TestAlertChannels']._serialized_options = b'\202\323\344\223\002 \"\033/api/v1/alert-channel-tests:\001*'
-  _globals['_ADDALERTCHANNELREQUEST']._serialized_start=82
-  _globals['_ADDALERTCHANNELREQUEST']._serialized_end=401
-  _globals['_OPSGENIEOPTIONS']._serialized_start=404
-  _globals['_OPSGENIEOPTIONS']._serialized_end=606
-  _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._serialized_start=557
-  _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._serialized_end=606
-  _globals['_EMAILOPTIONS']._serialized_start=608
-  _globals['_EMAILOPTIONS']._serialized_end=672
-  _globals['_ALERTCHANNEL']._serialized_start=675
-  _globals['_ALERTCHANNEL']._serialized_end=968
-  _globals['_LISTALERTCHANNELSREQUEST']._serialized_start=970
-  _globals['_LISTALERTCHANNELSREQUEST']._serialized_end=996
-  _globals['_LISTALERTCHANNELSREPLY']._serialized_start=998
-  _globals['_LISTALERTCHANNELSREPLY']._serialized_end=1068
-  _globals['_GETALERTCHANNELREQUEST']._serialized_start=1070
-  _globals['_GETALERTCHANNELREQUEST']._serialized_end=1108
-  _globals['_REMOVEALERTCHANNELREQUEST']._serialized_start=1110
-  _globals['_REMOVEALERTCHANNELREQUEST']._serialized_end=1151
-  _globals['_REMOVEALERTCHANNELREPLY']._serialized_start=1153
-  _globals['_REMOVEALERTCHANNELREPLY']._serialized_end=1178
-  _globals['_TESTALERTCHANNELSREQUEST']._serialized_start=1180
-  _globals['_TESTALERTCHANNELSREQUEST']._serialized_end=1259
-  _globals['_TESTALERTCHANNELSREPLY']._serialized_start=1261
-  _globals['_TESTALERTCHANNELSREPLY']._serialized_end=1348
-  _globals['_ALERTCHANNELTEST']._serialized_start=1350
-  _globals['_ALERTCHANNELTEST']._serialized_end=1449
-  _globals['_ALERTCHANNELS']._serialized_start=1452
-  _globals['_ALERTCHANNELS']._serialized_end=2125
+  _globals['_ALERTCHANNELS'].methods_by_name['TestAlertChannels']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002 \"\033/api/v1/alert-channel-tests:\001*'
+  _globals['_ADDALERTCHANNELREQUEST']._serialized_start=110
+  _globals['_ADDALERTCHANNELREQUEST']._serialized_end=429
+  _globals['_OPSGENIEOPTIONS']._serialized_start=432
+  _globals['_OPSGENIEOPTIONS']._serialized_end=634
+  _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._serialized_start=585
+  _globals['_OPSGENIEOPTIONS_PRIORITIESENTRY']._serialized_end=634
+  _globals['_EMAILOPTIONS']._serialized_start=636
+  _globals['_EMAILOPTIONS']._serialized_end=700
+  _globals['_ALERTCHANNEL']._serialized_start=703
+  _globals['_ALERTCHANNEL']._serialized_end=996
+  _globals['_LISTALERTCHANNELSREQUEST']._serialized_start=998
+  _globals['_LISTALERTCHANNELSREQUEST']._serialized_end=1024
+  _globals['_LISTALERTCHANNELSREPLY']._serialized_start=1026
+  _globals['_LISTALERTCHANNELSREPLY']._serialized_end=1096
+  _globals['_GETALERTCHANNELREQUEST']._serialized_start=1098
+  _globals['_GETALERTCHANNELREQUEST']._serialized_end=1136
+  _globals['_REMOVEALERTCHANNELREQUEST']._serialized_start=1138
+  _globals['_REMOVEALERTCHANNELREQUEST']._serialized_end=1179
+  _globals['_REMOVEALERTCHANNELREPLY']._serialized_start=1181
+  _globals['_REMOVEALERTCHANNELREPLY']._serialized_end=1206
+  _globals['_TESTALERTCHANNELSREQUEST']._serialized_start=1208
+  _globals['_TESTALERTCHANNELSREQUEST']._serialized_end=1287
+  _globals['_TESTALERTCHANNELSREPLY']._serialized_start=1289
+  _globals['_TESTALERTCHANNELSREPLY']._serialized_end=1376
+  _globals['_ALERTCHANNELTEST']._serialized_start=1378
+  _globals['_ALERTCHANNELTEST']._serialized_end=1477
+  _globals['_ALERTCHANNELS']._serialized_start=1480
+  _globals['_ALERTCHANNELS']._serialized_end=2192
 # @@protoc_insertion_point(module_scope)

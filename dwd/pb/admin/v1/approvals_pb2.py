@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/approvals.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xbe\x01\n\x08\x41pproval\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x0b\n\x03who\x18\x03 \x01(\t\x12\x0c\n\x04what\x18\x04 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\x19\n\x11requested_unix_ms\x18\x07 \x01(\x03\x12\x15\n\rready_unix_ms\x18\x08 \x01(\x03\x12\x13\n\x0b\x61pproved_by\x18\t \x01(\t\x12\x14\n\x0c\x63\x61ncelled_by\x18\n \x01(\t\"#\n\x14ListApprovalsRequest\x12\x0b\n\x03\x61ll\x18\x01 \x01(\x08\"V\n\x12ListApprovalsReply\x12)\n\tapprovals\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.Approval\x12\x15\n\rdelay_seconds\x18\x02 \x01(\r\"\x1d\n\x0f\x41pprovalRequest\x12\n\n\x02id\x18\x01 \x01(\t2\xc9\x03\n\tApprovals\x12p\n\rListApprovals\x12\".dwd.admin.v1.ListApprovalsRequest\x1a .dwd.admin.v1.ListApprovalsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/approvals\x12\x64\n\x0bGetApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/approvals/{id}\x12q\n\rGrantApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/approvals/{id}:approve:\x01*\x12q\n\x0e\x43\x61ncelApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\"(\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/approvals/{id}:cancel:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/approvals.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xbe\x01\n\x08\x41pproval\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06origin\x18\x02 \x01(\t\x12\x0b\n\x03who\x18\x03 \x01(\t\x12\x0c\n\x04what\x18\x04 \x01(\t\x12\x0f\n\x07\x64\x65tails\x18\x05 \x01(\t\x12\r\n\x05state\x18\x06 \x01(\t\x12\x19\n\x11requested_unix_ms\x18\x07 \x01(\x03\x12\x15\n\rready_unix_ms\x18\x08 \x01(\x03\x12\x13\n\x0b\x61pproved_by\x18\t \x01(\t\x12\x14\n\x0c\x63\x61ncelled_by\x18\n \x01(\t\"#\n\x14ListApprovalsRequest\x12\x0b\n\x03\x61ll\x18\x01 \x01(\x08\"V\n\x12ListApprovalsReply\x12)\n\tapprovals\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.Approval\x12\x15\n\rdelay_seconds\x18\x02 \x01(\r\"\x1d\n\x0f\x41pprovalRequest\x12\n\n\x02id\x18\x01 \x01(\t2\xea\x03\n\tApprovals\x12w\n\rListApprovals\x12\".dwd.admin.v1.ListApprovalsRequest\x1a .dwd.admin.v1.ListApprovalsReply\" \x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/approvals\x12k\n\x0bGetApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/approvals/{id}\x12z\n\rGrantApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\"2\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/approvals/{id}:approve:\x01*\x12{\n\x0e\x43\x61ncelApproval\x12\x1d.dwd.admin.v1.ApprovalRequest\x1a\x16.dwd.admin.v1.Approval\"2\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/approvals/{id}:cancel:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,21 +34,21 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.approvals_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_APPROVALS'].methods_by_name['ListApprovals']._loaded_options = None
-  _globals['_APPROVALS'].methods_by_name['ListApprovals']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/approvals'
+  _globals['_APPROVALS'].methods_by_name['ListApprovals']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\023\022\021/api/v1/approvals'
   _globals['_APPROVALS'].methods_by_name['GetApproval']._loaded_options = None
-  _globals['_APPROVALS'].methods_by_name['GetApproval']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/approvals/{id}'
+  _globals['_APPROVALS'].methods_by_name['GetApproval']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/approvals/{id}'
   _globals['_APPROVALS'].methods_by_name['GrantApproval']._loaded_options = None
-  _globals['_APPROVALS'].methods_by_name['GrantApproval']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/approvals/{id}:approve:\001*'
+  _globals['_APPROVALS'].methods_by_name['GrantApproval']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002#\"\036/api/v1/approvals/{id}:approve:\001*'
   _globals['_APPROVALS'].methods_by_name['CancelApproval']._loaded_options = None
-  _globals['_APPROVALS'].methods_by_name['CancelApproval']._serialized_options = b'\202\323\344\223\002\"\"\035/api/v1/approvals/{id}:cancel:\001*'
-  _globals['_APPROVAL']._serialized_start=77
-  _globals['_APPROVAL']._serialized_end=267
-  _globals['_LISTAPPROVALSREQUEST']._serialized_start=269
-  _globals['_LISTAPPROVALSREQUEST']._serialized_end=304
-  _globals['_LISTAPPROVALSREPLY']._serialized_start=306
-  _globals['_LISTAPPROVALSREPLY']._serialized_end=392
-  _globals['_APPROVALREQUEST']._serialized_start=394
-  _globals['_APPROVALREQUEST']._serialized_end=423
-  _globals['_APPROVALS']._serialized_start=426
-  _globals['_APPROVALS']._serialized_end=883
+  _globals['_APPROVALS'].methods_by_name['CancelApproval']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\"\"\035/api/v1/approvals/{id}:cancel:\001*'
+  _globals['_APPROVAL']._serialized_start=105
+  _globals['_APPROVAL']._serialized_end=295
+  _globals['_LISTAPPROVALSREQUEST']._serialized_start=297
+  _globals['_LISTAPPROVALSREQUEST']._serialized_end=332
+  _globals['_LISTAPPROVALSREPLY']._serialized_start=334
+  _globals['_LISTAPPROVALSREPLY']._serialized_end=420
+  _globals['_APPROVALREQUEST']._serialized_start=422
+  _globals['_APPROVALREQUEST']._serialized_end=451
+  _globals['_APPROVALS']._serialized_start=454
+  _globals['_APPROVALS']._serialized_end=944
 # @@protoc_insertion_point(module_scope)

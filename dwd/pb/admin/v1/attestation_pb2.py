@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x64wd/admin/v1/attestation.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xb7\x01\n\x07\x43ontrol\x12\x11\n\tparagraph\x18\x01 \x01(\t\x12\x0c\n\x04\x61lso\x18\x02 \x03(\t\x12\r\n\x05group\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12\r\n\x05title\x18\x05 \x01(\t\x12\x0c\n\x04text\x18\x06 \x01(\t\x12\x0f\n\x07\x61pplies\x18\x07 \x01(\t\x12\x0e\n\x06\x63hecks\x18\x08 \x03(\t\x12\x10\n\x08\x65vidence\x18\t \x03(\t\x12\r\n\x05yours\x18\n \x01(\t\x12\x0f\n\x07offered\x18\x0b \x01(\t\"8\n\x0cReportPeriod\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\"B\n\rControlStatus\x12\r\n\x05state\x18\x01 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"J\n\rControlCourse\x12\r\n\x05state\x18\x01 \x01(\t\x12\x16\n\x0e\x65nforced_share\x18\x02 \x01(\x01\x12\x12\n\nviolations\x18\x03 \x01(\x05\"T\n\nCheckLapse\x12*\n\x06period\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0b\n\x03why\x18\x03 \x01(\t\"\x9c\x02\n\x0f\x43heckAssessment\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x0f\n\x07promise\x18\x02 \x01(\t\x12\x0f\n\x07modules\x18\x03 \x03(\t\x12\r\n\x05tests\x18\x04 \x03(\t\x12+\n\x06status\x18\x05 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlStatus\x12\r\n\x05proof\x18\x06 \x01(\t\x12\x16\n\x0etested_unix_ms\x18\x07 \x01(\x03\x12+\n\x06\x63ourse\x18\x08 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlCourse\x12,\n\nexceptions\x18\t \x03(\x0b\x32\x18.dwd.admin.v1.CheckLapse\x12\x1a\n\x12\x65xceptions_omitted\x18\n \x01(\x05\"\x95\x01\n\x11\x43ontrolAssessment\x12&\n\x07\x63ontrol\x18\x01 \x01(\x0b\x32\x15.dwd.admin.v1.Control\x12+\n\x06status\x18\x02 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlStatus\x12+\n\x06\x63ourse\x18\x03 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlCourse\"/\n\x0e\x45videnceSample\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\t\"{\n\x0e\x45videnceResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x04 \x01(\t\x12-\n\x07samples\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.EvidenceSample\"\xeb\x01\n\nAssessment\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x10\n\x08standard\x18\x02 \x01(\t\x12\x17\n\x0fother_numbering\x18\x03 \x01(\t\x12\r\n\x05scope\x18\x04 \x01(\t\x12\x31\n\x08\x63ontrols\x18\x05 \x03(\x0b\x32\x1f.dwd.admin.v1.ControlAssessment\x12-\n\x06\x63hecks\x18\x06 \x03(\x0b\x32\x1d.dwd.admin.v1.CheckAssessment\x12.\n\x08\x65vidence\x18\x07 \x03(\x0b\x32\x1c.dwd.admin.v1.EvidenceResult\"R\n\x0cReportOrigin\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\x14\n\x0cmade_unix_ms\x18\x04 \x01(\x03\"\xe8\x01\n\x10\x43omplianceReport\x12\x0e\n\x06notice\x18\x01 \x01(\t\x12*\n\x06origin\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportOrigin\x12*\n\x06period\x18\x03 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12(\n\x04gaps\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12\x14\n\x0cgaps_omitted\x18\x05 \x01(\x05\x12,\n\nassessment\x18\x06 \x01(\x0b\x32\x18.dwd.admin.v1.Assessment\"8\n\x13ListControlsRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"A\n\x11ListControlsReply\x12,\n\nframeworks\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.Assessment\"z\n\x1aGetComplianceReportRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x03 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x66ormats\x18\x05 \x03(\t\"7\n\x14\x43omplianceReportFile\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"}\n\x18GetComplianceReportReply\x12.\n\x06report\x18\x01 \x01(\x0b\x32\x1e.dwd.admin.v1.ComplianceReport\x12\x31\n\x05\x66iles\x18\x02 \x03(\x0b\x32\".dwd.admin.v1.ComplianceReportFile\"U\n\x15\x45xportEvidenceRequest\x12\x12\n\nframeworks\x18\x01 \x03(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\"\x1d\n\rEvidencePiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\xf6\x02\n\x0b\x41ttestation\x12w\n\x0cListControls\x12!.dwd.admin.v1.ListControlsRequest\x1a\x1f.dwd.admin.v1.ListControlsReply\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/compliance/controls\x12\x97\x01\n\x13GetComplianceReport\x12(.dwd.admin.v1.GetComplianceReportRequest\x1a&.dwd.admin.v1.GetComplianceReportReply\".\x82\xd3\xe4\x93\x02(\x12&/api/v1/compliance/reports/{framework}\x12T\n\x0e\x45xportEvidence\x12#.dwd.admin.v1.ExportEvidenceRequest\x1a\x1b.dwd.admin.v1.EvidencePiece0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1e\x64wd/admin/v1/attestation.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xb7\x01\n\x07\x43ontrol\x12\x11\n\tparagraph\x18\x01 \x01(\t\x12\x0c\n\x04\x61lso\x18\x02 \x03(\t\x12\r\n\x05group\x18\x03 \x01(\t\x12\x0c\n\x04kind\x18\x04 \x01(\t\x12\r\n\x05title\x18\x05 \x01(\t\x12\x0c\n\x04text\x18\x06 \x01(\t\x12\x0f\n\x07\x61pplies\x18\x07 \x01(\t\x12\x0e\n\x06\x63hecks\x18\x08 \x03(\t\x12\x10\n\x08\x65vidence\x18\t \x03(\t\x12\r\n\x05yours\x18\n \x01(\t\x12\x0f\n\x07offered\x18\x0b \x01(\t\"8\n\x0cReportPeriod\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\"B\n\rControlStatus\x12\r\n\x05state\x18\x01 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"J\n\rControlCourse\x12\r\n\x05state\x18\x01 \x01(\t\x12\x16\n\x0e\x65nforced_share\x18\x02 \x01(\x01\x12\x12\n\nviolations\x18\x03 \x01(\x05\"T\n\nCheckLapse\x12*\n\x06period\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0b\n\x03why\x18\x03 \x01(\t\"\x9c\x02\n\x0f\x43heckAssessment\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x0f\n\x07promise\x18\x02 \x01(\t\x12\x0f\n\x07modules\x18\x03 \x03(\t\x12\r\n\x05tests\x18\x04 \x03(\t\x12+\n\x06status\x18\x05 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlStatus\x12\r\n\x05proof\x18\x06 \x01(\t\x12\x16\n\x0etested_unix_ms\x18\x07 \x01(\x03\x12+\n\x06\x63ourse\x18\x08 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlCourse\x12,\n\nexceptions\x18\t \x03(\x0b\x32\x18.dwd.admin.v1.CheckLapse\x12\x1a\n\x12\x65xceptions_omitted\x18\n \x01(\x05\"\x95\x01\n\x11\x43ontrolAssessment\x12&\n\x07\x63ontrol\x18\x01 \x01(\x0b\x32\x15.dwd.admin.v1.Control\x12+\n\x06status\x18\x02 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlStatus\x12+\n\x06\x63ourse\x18\x03 \x01(\x0b\x32\x1b.dwd.admin.v1.ControlCourse\"/\n\x0e\x45videnceSample\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\t\"{\n\x0e\x45videnceResult\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12\x0c\n\x04path\x18\x03 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x04 \x01(\t\x12-\n\x07samples\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.EvidenceSample\"\xeb\x01\n\nAssessment\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x10\n\x08standard\x18\x02 \x01(\t\x12\x17\n\x0fother_numbering\x18\x03 \x01(\t\x12\r\n\x05scope\x18\x04 \x01(\t\x12\x31\n\x08\x63ontrols\x18\x05 \x03(\x0b\x32\x1f.dwd.admin.v1.ControlAssessment\x12-\n\x06\x63hecks\x18\x06 \x03(\x0b\x32\x1d.dwd.admin.v1.CheckAssessment\x12.\n\x08\x65vidence\x18\x07 \x03(\x0b\x32\x1c.dwd.admin.v1.EvidenceResult\"R\n\x0cReportOrigin\x12\x0f\n\x07\x63luster\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\x14\n\x0cmade_unix_ms\x18\x04 \x01(\x03\"\xe8\x01\n\x10\x43omplianceReport\x12\x0e\n\x06notice\x18\x01 \x01(\t\x12*\n\x06origin\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportOrigin\x12*\n\x06period\x18\x03 \x01(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12(\n\x04gaps\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.ReportPeriod\x12\x14\n\x0cgaps_omitted\x18\x05 \x01(\x05\x12,\n\nassessment\x18\x06 \x01(\x0b\x32\x18.dwd.admin.v1.Assessment\"8\n\x13ListControlsRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"A\n\x11ListControlsReply\x12,\n\nframeworks\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.Assessment\"z\n\x1aGetComplianceReportRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x03 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07\x66ormats\x18\x05 \x03(\t\"7\n\x14\x43omplianceReportFile\x12\x0e\n\x06\x66ormat\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"}\n\x18GetComplianceReportReply\x12.\n\x06report\x18\x01 \x01(\x0b\x32\x1e.dwd.admin.v1.ComplianceReport\x12\x31\n\x05\x66iles\x18\x02 \x03(\x0b\x32\".dwd.admin.v1.ComplianceReportFile\"U\n\x15\x45xportEvidenceRequest\x12\x12\n\nframeworks\x18\x01 \x03(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\"\x1d\n\rEvidencePiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x32\x97\x03\n\x0b\x41ttestation\x12~\n\x0cListControls\x12!.dwd.admin.v1.ListControlsRequest\x1a\x1f.dwd.admin.v1.ListControlsReply\"*\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/compliance/controls\x12\xa3\x01\n\x13GetComplianceReport\x12(.dwd.admin.v1.GetComplianceReportRequest\x1a&.dwd.admin.v1.GetComplianceReportReply\":\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x82\xd3\xe4\x93\x02(\x12&/api/v1/compliance/reports/{framework}\x12\x62\n\x0e\x45xportEvidence\x12#.dwd.admin.v1.ExportEvidenceRequest\x1a\x1b.dwd.admin.v1.EvidencePiece\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,47 +34,49 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.attestation_pb
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ATTESTATION'].methods_by_name['ListControls']._loaded_options = None
-  _globals['_ATTESTATION'].methods_by_name['ListControls']._serialized_options = b'\202\323\344\223\002\035\022\033/api/v1/compliance/controls'
+  _globals['_ATTESTATION'].methods_by_name['ListControls']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\035\022\033/api/v1/compliance/controls'
   _globals['_ATTESTATION'].methods_by_name['GetComplianceReport']._loaded_options = None
-  _globals['_ATTESTATION'].methods_by_name['GetComplianceReport']._serialized_options = b'\202\323\344\223\002(\022&/api/v1/compliance/reports/{framework}'
-  _globals['_CONTROL']._serialized_start=79
-  _globals['_CONTROL']._serialized_end=262
-  _globals['_REPORTPERIOD']._serialized_start=264
-  _globals['_REPORTPERIOD']._serialized_end=320
-  _globals['_CONTROLSTATUS']._serialized_start=322
-  _globals['_CONTROLSTATUS']._serialized_end=388
-  _globals['_CONTROLCOURSE']._serialized_start=390
-  _globals['_CONTROLCOURSE']._serialized_end=464
-  _globals['_CHECKLAPSE']._serialized_start=466
-  _globals['_CHECKLAPSE']._serialized_end=550
-  _globals['_CHECKASSESSMENT']._serialized_start=553
-  _globals['_CHECKASSESSMENT']._serialized_end=837
-  _globals['_CONTROLASSESSMENT']._serialized_start=840
-  _globals['_CONTROLASSESSMENT']._serialized_end=989
-  _globals['_EVIDENCESAMPLE']._serialized_start=991
-  _globals['_EVIDENCESAMPLE']._serialized_end=1038
-  _globals['_EVIDENCERESULT']._serialized_start=1040
-  _globals['_EVIDENCERESULT']._serialized_end=1163
-  _globals['_ASSESSMENT']._serialized_start=1166
-  _globals['_ASSESSMENT']._serialized_end=1401
-  _globals['_REPORTORIGIN']._serialized_start=1403
-  _globals['_REPORTORIGIN']._serialized_end=1485
-  _globals['_COMPLIANCEREPORT']._serialized_start=1488
-  _globals['_COMPLIANCEREPORT']._serialized_end=1720
-  _globals['_LISTCONTROLSREQUEST']._serialized_start=1722
-  _globals['_LISTCONTROLSREQUEST']._serialized_end=1778
-  _globals['_LISTCONTROLSREPLY']._serialized_start=1780
-  _globals['_LISTCONTROLSREPLY']._serialized_end=1845
-  _globals['_GETCOMPLIANCEREPORTREQUEST']._serialized_start=1847
-  _globals['_GETCOMPLIANCEREPORTREQUEST']._serialized_end=1969
-  _globals['_COMPLIANCEREPORTFILE']._serialized_start=1971
-  _globals['_COMPLIANCEREPORTFILE']._serialized_end=2026
-  _globals['_GETCOMPLIANCEREPORTREPLY']._serialized_start=2028
-  _globals['_GETCOMPLIANCEREPORTREPLY']._serialized_end=2153
-  _globals['_EXPORTEVIDENCEREQUEST']._serialized_start=2155
-  _globals['_EXPORTEVIDENCEREQUEST']._serialized_end=2240
-  _globals['_EVIDENCEPIECE']._serialized_start=2242
-  _globals['_EVIDENCEPIECE']._serialized_end=2271
-  _globals['_ATTESTATION']._serialized_start=2274
-  _globals['_ATTESTATION']._serialized_end=2648
+  _globals['_ATTESTATION'].methods_by_name['GetComplianceReport']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007\202\323\344\223\002(\022&/api/v1/compliance/reports/{framework}'
+  _globals['_ATTESTATION'].methods_by_name['ExportEvidence']._loaded_options = None
+  _globals['_ATTESTATION'].methods_by_name['ExportEvidence']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007'
+  _globals['_CONTROL']._serialized_start=107
+  _globals['_CONTROL']._serialized_end=290
+  _globals['_REPORTPERIOD']._serialized_start=292
+  _globals['_REPORTPERIOD']._serialized_end=348
+  _globals['_CONTROLSTATUS']._serialized_start=350
+  _globals['_CONTROLSTATUS']._serialized_end=416
+  _globals['_CONTROLCOURSE']._serialized_start=418
+  _globals['_CONTROLCOURSE']._serialized_end=492
+  _globals['_CHECKLAPSE']._serialized_start=494
+  _globals['_CHECKLAPSE']._serialized_end=578
+  _globals['_CHECKASSESSMENT']._serialized_start=581
+  _globals['_CHECKASSESSMENT']._serialized_end=865
+  _globals['_CONTROLASSESSMENT']._serialized_start=868
+  _globals['_CONTROLASSESSMENT']._serialized_end=1017
+  _globals['_EVIDENCESAMPLE']._serialized_start=1019
+  _globals['_EVIDENCESAMPLE']._serialized_end=1066
+  _globals['_EVIDENCERESULT']._serialized_start=1068
+  _globals['_EVIDENCERESULT']._serialized_end=1191
+  _globals['_ASSESSMENT']._serialized_start=1194
+  _globals['_ASSESSMENT']._serialized_end=1429
+  _globals['_REPORTORIGIN']._serialized_start=1431
+  _globals['_REPORTORIGIN']._serialized_end=1513
+  _globals['_COMPLIANCEREPORT']._serialized_start=1516
+  _globals['_COMPLIANCEREPORT']._serialized_end=1748
+  _globals['_LISTCONTROLSREQUEST']._serialized_start=1750
+  _globals['_LISTCONTROLSREQUEST']._serialized_end=1806
+  _globals['_LISTCONTROLSREPLY']._serialized_start=1808
+  _globals['_LISTCONTROLSREPLY']._serialized_end=1873
+  _globals['_GETCOMPLIANCEREPORTREQUEST']._serialized_start=1875
+  _globals['_GETCOMPLIANCEREPORTREQUEST']._serialized_end=1997
+  _globals['_COMPLIANCEREPORTFILE']._serialized_start=1999
+  _globals['_COMPLIANCEREPORTFILE']._serialized_end=2054
+  _globals['_GETCOMPLIANCEREPORTREPLY']._serialized_start=2056
+  _globals['_GETCOMPLIANCEREPORTREPLY']._serialized_end=2181
+  _globals['_EXPORTEVIDENCEREQUEST']._serialized_start=2183
+  _globals['_EXPORTEVIDENCEREQUEST']._serialized_end=2268
+  _globals['_EVIDENCEPIECE']._serialized_start=2270
+  _globals['_EVIDENCEPIECE']._serialized_end=2299
+  _globals['_ATTESTATION']._serialized_start=2302
+  _globals['_ATTESTATION']._serialized_end=2709
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/audit.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe2\x02\n\x0b\x41uditRecord\x12\x10\n\x08sequence\x18\x01 \x01(\x03\x12\x0f\n\x07unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0f\n\x07outcome\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x0c\n\x04\x64oor\x18\x06 \x01(\t\x12\x0c\n\x04user\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\t \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\n \x01(\t\x12\x0e\n\x06\x62ucket\x18\x0b \x01(\t\x12\x0e\n\x06target\x18\x0c \x01(\t\x12\x12\n\nrequest_id\x18\r \x01(\t\x12\x0c\n\x04\x63ode\x18\x0e \x01(\t\x12\x0f\n\x07purpose\x18\x0f \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x10 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x11 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x12 \x01(\t\x12\x0c\n\x04node\x18\x13 \x01(\t\x12\x0c\n\x04hash\x18\x14 \x01(\t\x12\r\n\x05login\x18\x15 \x01(\t\"\xd8\x01\n\x0b\x41uditFilter\x12\x15\n\rsince_unix_ms\x18\x01 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x0f\n\x07outcome\x18\x06 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x07 \x01(\t\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\x0c\n\x04kind\x18\t \x01(\t\x12\x12\n\ncredential\x18\n \x01(\t\x12\x15\n\rtarget_prefix\x18\x0b \x01(\t\"s\n\x11QueryAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x14\n\x0cnewest_first\x18\x02 \x01(\x08\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\x03\x12\r\n\x05limit\x18\x04 \x01(\x05\"\x7f\n\tAuditPage\x12*\n\x07records\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.AuditRecord\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x03\x12\x0e\n\x06newest\x18\x03 \x01(\x03\x12\r\n\x05stale\x18\x04 \x01(\x08\x12\x17\n\x0fomitted_regions\x18\x05 \x03(\t\"O\n\x12\x46ollowAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x03\"O\n\x12\x45xportAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"~\n\nAuditPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0f\n\x07records\x18\x02 \x01(\x03\x12\x0c\n\x04\x64one\x18\x03 \x01(\x03\x12\r\n\x05total\x18\x04 \x01(\x03\x12\r\n\x05stale\x18\x05 \x01(\x08\x12\x17\n\x0fomitted_regions\x18\x06 \x03(\t\x12\x0c\n\x04gaps\x18\x07 \x03(\t\"&\n\x12ProveRecordRequest\x12\x10\n\x08sequence\x18\x01 \x01(\x03\"\x1c\n\x0bRecordProof\x12\r\n\x05proof\x18\x01 \x01(\t\"\x17\n\x15GetAuditStatusRequest\"o\n\x0b\x41uditAnchor\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05place\x18\x03 \x01(\t\x12\x0c\n\x04root\x18\x04 \x01(\x03\x12\x18\n\x10\x61nchored_unix_ms\x18\x05 \x01(\x03\x12\r\n\x05\x65rror\x18\x06 \x01(\t\"\xbf\x02\n\x0b\x41uditStatus\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x0e\n\x06newest\x18\x02 \x01(\x03\x12\x12\n\noldest_hot\x18\x03 \x01(\x03\x12\r\n\x05roots\x18\x04 \x01(\x03\x12\x0e\n\x06rooted\x18\x05 \x01(\x03\x12\x0e\n\x06sealed\x18\x06 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x07 \x01(\t\x12\x17\n\x0fretention_years\x18\x08 \x01(\x05\x12\x0c\n\x04hold\x18\t \x01(\t\x12\x11\n\trelocking\x18\n \x01(\x08\x12*\n\x07\x61nchors\x18\x0b \x03(\x0b\x32\x19.dwd.admin.v1.AuditAnchor\x12\r\n\x05stale\x18\x0c \x01(\x08\x12\x11\n\tshortages\x18\r \x03(\t\x12\x31\n\x0b\x66ormer_keys\x18\x0e \x03(\x0b\x32\x1c.dwd.admin.v1.FormerAuditKey\"=\n\x0e\x46ormerAuditKey\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x17\n\x0fretired_unix_ms\x18\x02 \x01(\x03\"\x17\n\x15RotateAuditKeyRequest\"%\n\x13RestartAuditRequest\x12\x0e\n\x06reason\x18\x01 \x01(\t\"#\n\x10SealAuditRequest\x12\x0f\n\x07through\x18\x01 \x01(\x03\"A\n\x0eSealAuditReply\x12\x0f\n\x07through\x18\x01 \x01(\x03\x12\x0e\n\x06sealed\x18\x02 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\"\"\n\x10HoldAuditRequest\x12\x0e\n\x06reason\x18\x01 \x01(\t\"P\n\x10\x41\x64\x64\x41nchorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05place\x18\x03 \x01(\t\x12\x11\n\tauthority\x18\x04 \x01(\x0c\"#\n\x13RemoveAnchorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveAnchorReply\"\x14\n\x12ReadAnchorsRequest\"=\n\rAnchoredRoots\x12\x0e\n\x06\x61nchor\x18\x01 \x01(\t\x12\r\n\x05roots\x18\x02 \x03(\t\x12\r\n\x05\x65rror\x18\x03 \x01(\t2\xd8\t\n\x05\x41udit\x12\x65\n\nQueryAudit\x12\x1f.dwd.admin.v1.QueryAuditRequest\x1a\x17.dwd.admin.v1.AuditPage\"\x1d\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/audit/records\x12J\n\x0b\x46ollowAudit\x12 .dwd.admin.v1.FollowAuditRequest\x1a\x17.dwd.admin.v1.AuditPage0\x01\x12K\n\x0b\x45xportAudit\x12 .dwd.admin.v1.ExportAuditRequest\x1a\x18.dwd.admin.v1.AuditPiece0\x01\x12z\n\x0bProveRecord\x12 .dwd.admin.v1.ProveRecordRequest\x1a\x19.dwd.admin.v1.RecordProof\".\x82\xd3\xe4\x93\x02(\x12&/api/v1/audit/records/{sequence}/proof\x12g\n\x0eGetAuditStatus\x12#.dwd.admin.v1.GetAuditStatusRequest\x1a\x19.dwd.admin.v1.AuditStatus\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/audit\x12h\n\tSealAudit\x12\x1e.dwd.admin.v1.SealAuditRequest\x1a\x1c.dwd.admin.v1.SealAuditReply\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/audit/seal:\x01*\x12\x65\n\tHoldAudit\x12\x1e.dwd.admin.v1.HoldAuditRequest\x1a\x19.dwd.admin.v1.AuditStatus\"\x1d\x82\xd3\xe4\x93\x02\x17\x1a\x12/api/v1/audit/hold:\x01*\x12u\n\x0eRotateAuditKey\x12#.dwd.admin.v1.RotateAuditKeyRequest\x1a\x19.dwd.admin.v1.AuditStatus\"#\x82\xd3\xe4\x93\x02\x1d\"\x18/api/v1/audit/key/rotate:\x01*\x12n\n\x0cRestartAudit\x12!.dwd.admin.v1.RestartAuditRequest\x1a\x19.dwd.admin.v1.AuditStatus\" \x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/audit/restart:\x01*\x12h\n\tAddAnchor\x12\x1e.dwd.admin.v1.AddAnchorRequest\x1a\x19.dwd.admin.v1.AuditAnchor\" \x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/audit/anchors:\x01*\x12x\n\x0cRemoveAnchor\x12!.dwd.admin.v1.RemoveAnchorRequest\x1a\x1f.dwd.admin.v1.RemoveAnchorReply\"$\x82\xd3\xe4\x93\x02\x1e*\x1c/api/v1/audit/anchors/{name}\x12N\n\x0bReadAnchors\x12 .dwd.admin.v1.ReadAnchorsRequest\x1a\x1b.dwd.admin.v1.AnchoredRoots0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/audit.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xe2\x02\n\x0b\x41uditRecord\x12\x10\n\x08sequence\x18\x01 \x01(\x03\x12\x0f\n\x07unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0f\n\x07outcome\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x0c\n\x04\x64oor\x18\x06 \x01(\t\x12\x0c\n\x04user\x18\x07 \x01(\t\x12\x12\n\ncredential\x18\x08 \x01(\t\x12\x13\n\x0b\x63\x65rtificate\x18\t \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\n \x01(\t\x12\x0e\n\x06\x62ucket\x18\x0b \x01(\t\x12\x0e\n\x06target\x18\x0c \x01(\t\x12\x12\n\nrequest_id\x18\r \x01(\t\x12\x0c\n\x04\x63ode\x18\x0e \x01(\t\x12\x0f\n\x07purpose\x18\x0f \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x10 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x11 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x12 \x01(\t\x12\x0c\n\x04node\x18\x13 \x01(\t\x12\x0c\n\x04hash\x18\x14 \x01(\t\x12\r\n\x05login\x18\x15 \x01(\t\"\xd8\x01\n\x0b\x41uditFilter\x12\x15\n\rsince_unix_ms\x18\x01 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x04 \x01(\t\x12\x0e\n\x06\x61\x63tion\x18\x05 \x01(\t\x12\x0f\n\x07outcome\x18\x06 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x07 \x01(\t\x12\x12\n\nrequest_id\x18\x08 \x01(\t\x12\x0c\n\x04kind\x18\t \x01(\t\x12\x12\n\ncredential\x18\n \x01(\t\x12\x15\n\rtarget_prefix\x18\x0b \x01(\t\"s\n\x11QueryAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x14\n\x0cnewest_first\x18\x02 \x01(\x08\x12\x0e\n\x06\x63ursor\x18\x03 \x01(\x03\x12\r\n\x05limit\x18\x04 \x01(\x05\"\x7f\n\tAuditPage\x12*\n\x07records\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.AuditRecord\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x03\x12\x0e\n\x06newest\x18\x03 \x01(\x03\x12\r\n\x05stale\x18\x04 \x01(\x08\x12\x17\n\x0fomitted_regions\x18\x05 \x03(\t\"O\n\x12\x46ollowAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x0e\n\x06\x63ursor\x18\x02 \x01(\x03\"O\n\x12\x45xportAuditRequest\x12)\n\x06\x66ilter\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.AuditFilter\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"~\n\nAuditPiece\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0f\n\x07records\x18\x02 \x01(\x03\x12\x0c\n\x04\x64one\x18\x03 \x01(\x03\x12\r\n\x05total\x18\x04 \x01(\x03\x12\r\n\x05stale\x18\x05 \x01(\x08\x12\x17\n\x0fomitted_regions\x18\x06 \x03(\t\x12\x0c\n\x04gaps\x18\x07 \x03(\t\"&\n\x12ProveRecordRequest\x12\x10\n\x08sequence\x18\x01 \x01(\x03\"\x1c\n\x0bRecordProof\x12\r\n\x05proof\x18\x01 \x01(\t\"\x17\n\x15GetAuditStatusRequest\"o\n\x0b\x41uditAnchor\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05place\x18\x03 \x01(\t\x12\x0c\n\x04root\x18\x04 \x01(\x03\x12\x18\n\x10\x61nchored_unix_ms\x18\x05 \x01(\x03\x12\r\n\x05\x65rror\x18\x06 \x01(\t\"\xbf\x02\n\x0b\x41uditStatus\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x0e\n\x06newest\x18\x02 \x01(\x03\x12\x12\n\noldest_hot\x18\x03 \x01(\x03\x12\r\n\x05roots\x18\x04 \x01(\x03\x12\x0e\n\x06rooted\x18\x05 \x01(\x03\x12\x0e\n\x06sealed\x18\x06 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x07 \x01(\t\x12\x17\n\x0fretention_years\x18\x08 \x01(\x05\x12\x0c\n\x04hold\x18\t \x01(\t\x12\x11\n\trelocking\x18\n \x01(\x08\x12*\n\x07\x61nchors\x18\x0b \x03(\x0b\x32\x19.dwd.admin.v1.AuditAnchor\x12\r\n\x05stale\x18\x0c \x01(\x08\x12\x11\n\tshortages\x18\r \x03(\t\x12\x31\n\x0b\x66ormer_keys\x18\x0e \x03(\x0b\x32\x1c.dwd.admin.v1.FormerAuditKey\"=\n\x0e\x46ormerAuditKey\x12\x12\n\npublic_key\x18\x01 \x01(\t\x12\x17\n\x0fretired_unix_ms\x18\x02 \x01(\x03\"\x17\n\x15RotateAuditKeyRequest\"%\n\x13RestartAuditRequest\x12\x0e\n\x06reason\x18\x01 \x01(\t\"#\n\x10SealAuditRequest\x12\x0f\n\x07through\x18\x01 \x01(\x03\"A\n\x0eSealAuditReply\x12\x0f\n\x07through\x18\x01 \x01(\x03\x12\x0e\n\x06sealed\x18\x02 \x01(\x03\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\"\"\n\x10HoldAuditRequest\x12\x0e\n\x06reason\x18\x01 \x01(\t\"P\n\x10\x41\x64\x64\x41nchorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05place\x18\x03 \x01(\t\x12\x11\n\tauthority\x18\x04 \x01(\x0c\"#\n\x13RemoveAnchorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveAnchorReply\"\x14\n\x12ReadAnchorsRequest\"=\n\rAnchoredRoots\x12\x0e\n\x06\x61nchor\x18\x01 \x01(\t\x12\r\n\x05roots\x18\x02 \x03(\t\x12\r\n\x05\x65rror\x18\x03 \x01(\t2\xd4\n\n\x05\x41udit\x12q\n\nQueryAudit\x12\x1f.dwd.admin.v1.QueryAuditRequest\x1a\x17.dwd.admin.v1.AuditPage\")\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x82\xd3\xe4\x93\x02\x17\x12\x15/api/v1/audit/records\x12X\n\x0b\x46ollowAudit\x12 .dwd.admin.v1.FollowAuditRequest\x1a\x17.dwd.admin.v1.AuditPage\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x30\x01\x12Y\n\x0b\x45xportAudit\x12 .dwd.admin.v1.ExportAuditRequest\x1a\x18.dwd.admin.v1.AuditPiece\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x30\x01\x12\x86\x01\n\x0bProveRecord\x12 .dwd.admin.v1.ProveRecordRequest\x1a\x19.dwd.admin.v1.RecordProof\":\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x82\xd3\xe4\x93\x02(\x12&/api/v1/audit/records/{sequence}/proof\x12p\n\x0eGetAuditStatus\x12#.dwd.admin.v1.GetAuditStatusRequest\x1a\x19.dwd.admin.v1.AuditStatus\"\x1e\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/audit\x12q\n\tSealAudit\x12\x1e.dwd.admin.v1.SealAuditRequest\x1a\x1c.dwd.admin.v1.SealAuditReply\"&\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/audit/seal:\x01*\x12l\n\tHoldAudit\x12\x1e.dwd.admin.v1.HoldAuditRequest\x1a\x19.dwd.admin.v1.AuditStatus\"$\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x17\x1a\x12/api/v1/audit/hold:\x01*\x12~\n\x0eRotateAuditKey\x12#.dwd.admin.v1.RotateAuditKeyRequest\x1a\x19.dwd.admin.v1.AuditStatus\",\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1d\"\x18/api/v1/audit/key/rotate:\x01*\x12u\n\x0cRestartAudit\x12!.dwd.admin.v1.RestartAuditRequest\x1a\x19.dwd.admin.v1.AuditStatus\"\'\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/audit/restart:\x01*\x12q\n\tAddAnchor\x12\x1e.dwd.admin.v1.AddAnchorRequest\x1a\x19.dwd.admin.v1.AuditAnchor\")\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/audit/anchors:\x01*\x12\x7f\n\x0cRemoveAnchor\x12!.dwd.admin.v1.RemoveAnchorRequest\x1a\x1f.dwd.admin.v1.RemoveAnchorReply\"+\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1e*\x1c/api/v1/audit/anchors/{name}\x12\\\n\x0bReadAnchors\x12 .dwd.admin.v1.ReadAnchorsRequest\x1a\x1b.dwd.admin.v1.AnchoredRoots\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x05 \x01(\x07\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,69 +34,75 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.audit_pb2', _g
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_AUDIT'].methods_by_name['QueryAudit']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['QueryAudit']._serialized_options = b'\202\323\344\223\002\027\022\025/api/v1/audit/records'
+  _globals['_AUDIT'].methods_by_name['QueryAudit']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007\202\323\344\223\002\027\022\025/api/v1/audit/records'
+  _globals['_AUDIT'].methods_by_name['FollowAudit']._loaded_options = None
+  _globals['_AUDIT'].methods_by_name['FollowAudit']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007'
+  _globals['_AUDIT'].methods_by_name['ExportAudit']._loaded_options = None
+  _globals['_AUDIT'].methods_by_name['ExportAudit']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007'
   _globals['_AUDIT'].methods_by_name['ProveRecord']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['ProveRecord']._serialized_options = b'\202\323\344\223\002(\022&/api/v1/audit/records/{sequence}/proof'
+  _globals['_AUDIT'].methods_by_name['ProveRecord']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007\202\323\344\223\002(\022&/api/v1/audit/records/{sequence}/proof'
   _globals['_AUDIT'].methods_by_name['GetAuditStatus']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['GetAuditStatus']._serialized_options = b'\202\323\344\223\002\017\022\r/api/v1/audit'
+  _globals['_AUDIT'].methods_by_name['GetAuditStatus']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\017\022\r/api/v1/audit'
   _globals['_AUDIT'].methods_by_name['SealAudit']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['SealAudit']._serialized_options = b'\202\323\344\223\002\027\"\022/api/v1/audit/seal:\001*'
+  _globals['_AUDIT'].methods_by_name['SealAudit']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\027\"\022/api/v1/audit/seal:\001*'
   _globals['_AUDIT'].methods_by_name['HoldAudit']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['HoldAudit']._serialized_options = b'\202\323\344\223\002\027\032\022/api/v1/audit/hold:\001*'
+  _globals['_AUDIT'].methods_by_name['HoldAudit']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\027\032\022/api/v1/audit/hold:\001*'
   _globals['_AUDIT'].methods_by_name['RotateAuditKey']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['RotateAuditKey']._serialized_options = b'\202\323\344\223\002\035\"\030/api/v1/audit/key/rotate:\001*'
+  _globals['_AUDIT'].methods_by_name['RotateAuditKey']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\035\"\030/api/v1/audit/key/rotate:\001*'
   _globals['_AUDIT'].methods_by_name['RestartAudit']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['RestartAudit']._serialized_options = b'\202\323\344\223\002\032\"\025/api/v1/audit/restart:\001*'
+  _globals['_AUDIT'].methods_by_name['RestartAudit']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\032\"\025/api/v1/audit/restart:\001*'
   _globals['_AUDIT'].methods_by_name['AddAnchor']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['AddAnchor']._serialized_options = b'\202\323\344\223\002\032\"\025/api/v1/audit/anchors:\001*'
+  _globals['_AUDIT'].methods_by_name['AddAnchor']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\032\"\025/api/v1/audit/anchors:\001*'
   _globals['_AUDIT'].methods_by_name['RemoveAnchor']._loaded_options = None
-  _globals['_AUDIT'].methods_by_name['RemoveAnchor']._serialized_options = b'\202\323\344\223\002\036*\034/api/v1/audit/anchors/{name}'
-  _globals['_AUDITRECORD']._serialized_start=73
-  _globals['_AUDITRECORD']._serialized_end=427
-  _globals['_AUDITFILTER']._serialized_start=430
-  _globals['_AUDITFILTER']._serialized_end=646
-  _globals['_QUERYAUDITREQUEST']._serialized_start=648
-  _globals['_QUERYAUDITREQUEST']._serialized_end=763
-  _globals['_AUDITPAGE']._serialized_start=765
-  _globals['_AUDITPAGE']._serialized_end=892
-  _globals['_FOLLOWAUDITREQUEST']._serialized_start=894
-  _globals['_FOLLOWAUDITREQUEST']._serialized_end=973
-  _globals['_EXPORTAUDITREQUEST']._serialized_start=975
-  _globals['_EXPORTAUDITREQUEST']._serialized_end=1054
-  _globals['_AUDITPIECE']._serialized_start=1056
-  _globals['_AUDITPIECE']._serialized_end=1182
-  _globals['_PROVERECORDREQUEST']._serialized_start=1184
-  _globals['_PROVERECORDREQUEST']._serialized_end=1222
-  _globals['_RECORDPROOF']._serialized_start=1224
-  _globals['_RECORDPROOF']._serialized_end=1252
-  _globals['_GETAUDITSTATUSREQUEST']._serialized_start=1254
-  _globals['_GETAUDITSTATUSREQUEST']._serialized_end=1277
-  _globals['_AUDITANCHOR']._serialized_start=1279
-  _globals['_AUDITANCHOR']._serialized_end=1390
-  _globals['_AUDITSTATUS']._serialized_start=1393
-  _globals['_AUDITSTATUS']._serialized_end=1712
-  _globals['_FORMERAUDITKEY']._serialized_start=1714
-  _globals['_FORMERAUDITKEY']._serialized_end=1775
-  _globals['_ROTATEAUDITKEYREQUEST']._serialized_start=1777
-  _globals['_ROTATEAUDITKEYREQUEST']._serialized_end=1800
-  _globals['_RESTARTAUDITREQUEST']._serialized_start=1802
-  _globals['_RESTARTAUDITREQUEST']._serialized_end=1839
-  _globals['_SEALAUDITREQUEST']._serialized_start=1841
-  _globals['_SEALAUDITREQUEST']._serialized_end=1876
-  _globals['_SEALAUDITREPLY']._serialized_start=1878
-  _globals['_SEALAUDITREPLY']._serialized_end=1943
-  _globals['_HOLDAUDITREQUEST']._serialized_start=1945
-  _globals['_HOLDAUDITREQUEST']._serialized_end=1979
-  _globals['_ADDANCHORREQUEST']._serialized_start=1981
-  _globals['_ADDANCHORREQUEST']._serialized_end=2061
-  _globals['_REMOVEANCHORREQUEST']._serialized_start=2063
-  _globals['_REMOVEANCHORREQUEST']._serialized_end=2098
-  _globals['_REMOVEANCHORREPLY']._serialized_start=2100
-  _globals['_REMOVEANCHORREPLY']._serialized_end=2119
-  _globals['_READANCHORSREQUEST']._serialized_start=2121
-  _globals['_READANCHORSREQUEST']._serialized_end=2141
-  _globals['_ANCHOREDROOTS']._serialized_start=2143
-  _globals['_ANCHOREDROOTS']._serialized_end=2204
-  _globals['_AUDIT']._serialized_start=2207
-  _globals['_AUDIT']._serialized_end=3447
+  _globals['_AUDIT'].methods_by_name['RemoveAnchor']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\036*\034/api/v1/audit/anchors/{name}'
+  _globals['_AUDIT'].methods_by_name['ReadAnchors']._loaded_options = None
+  _globals['_AUDIT'].methods_by_name['ReadAnchors']._serialized_options = b'\212\265\030\010\n\002\002\005 \001(\007'
+  _globals['_AUDITRECORD']._serialized_start=101
+  _globals['_AUDITRECORD']._serialized_end=455
+  _globals['_AUDITFILTER']._serialized_start=458
+  _globals['_AUDITFILTER']._serialized_end=674
+  _globals['_QUERYAUDITREQUEST']._serialized_start=676
+  _globals['_QUERYAUDITREQUEST']._serialized_end=791
+  _globals['_AUDITPAGE']._serialized_start=793
+  _globals['_AUDITPAGE']._serialized_end=920
+  _globals['_FOLLOWAUDITREQUEST']._serialized_start=922
+  _globals['_FOLLOWAUDITREQUEST']._serialized_end=1001
+  _globals['_EXPORTAUDITREQUEST']._serialized_start=1003
+  _globals['_EXPORTAUDITREQUEST']._serialized_end=1082
+  _globals['_AUDITPIECE']._serialized_start=1084
+  _globals['_AUDITPIECE']._serialized_end=1210
+  _globals['_PROVERECORDREQUEST']._serialized_start=1212
+  _globals['_PROVERECORDREQUEST']._serialized_end=1250
+  _globals['_RECORDPROOF']._serialized_start=1252
+  _globals['_RECORDPROOF']._serialized_end=1280
+  _globals['_GETAUDITSTATUSREQUEST']._serialized_start=1282
+  _globals['_GETAUDITSTATUSREQUEST']._serialized_end=1305
+  _globals['_AUDITANCHOR']._serialized_start=1307
+  _globals['_AUDITANCHOR']._serialized_end=1418
+  _globals['_AUDITSTATUS']._serialized_start=1421
+  _globals['_AUDITSTATUS']._serialized_end=1740
+  _globals['_FORMERAUDITKEY']._serialized_start=1742
+  _globals['_FORMERAUDITKEY']._serialized_end=1803
+  _globals['_ROTATEAUDITKEYREQUEST']._serialized_start=1805
+  _globals['_ROTATEAUDITKEYREQUEST']._serialized_end=1828
+  _globals['_RESTARTAUDITREQUEST']._serialized_start=1830
+  _globals['_RESTARTAUDITREQUEST']._serialized_end=1867
+  _globals['_SEALAUDITREQUEST']._serialized_start=1869
+  _globals['_SEALAUDITREQUEST']._serialized_end=1904
+  _globals['_SEALAUDITREPLY']._serialized_start=1906
+  _globals['_SEALAUDITREPLY']._serialized_end=1971
+  _globals['_HOLDAUDITREQUEST']._serialized_start=1973
+  _globals['_HOLDAUDITREQUEST']._serialized_end=2007
+  _globals['_ADDANCHORREQUEST']._serialized_start=2009
+  _globals['_ADDANCHORREQUEST']._serialized_end=2089
+  _globals['_REMOVEANCHORREQUEST']._serialized_start=2091
+  _globals['_REMOVEANCHORREQUEST']._serialized_end=2126
+  _globals['_REMOVEANCHORREPLY']._serialized_start=2128
+  _globals['_REMOVEANCHORREPLY']._serialized_end=2147
+  _globals['_READANCHORSREQUEST']._serialized_start=2149
+  _globals['_READANCHORSREQUEST']._serialized_end=2169
+  _globals['_ANCHOREDROOTS']._serialized_start=2171
+  _globals['_ANCHOREDROOTS']._serialized_end=2232
+  _globals['_AUDIT']._serialized_start=2235
+  _globals['_AUDIT']._serialized_end=3599
 # @@protoc_insertion_point(module_scope)

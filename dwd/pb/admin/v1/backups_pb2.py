@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import admin_pb2 as dwd_dot_admin_dot_v1_dot_admin__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/backups.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1cgoogle/api/annotations.proto\"&\n\x14InspectBackupRequest\x12\x0e\n\x06policy\x18\x01 \x01(\t\"(\n\x12InspectBackupReply\x12\x12\n\ninspection\x18\x01 \x01(\x0c\"%\n\x14ScanForBackupRequest\x12\r\n\x05slice\x18\x01 \x01(\x0c\"$\n\x12ScanForBackupReply\x12\x0e\n\x06result\x18\x01 \x01(\x0c\"\x15\n\x13GetFreeSpaceRequest\"w\n\x11GetFreeSpaceReply\x12\x12\n\nfree_bytes\x18\x01 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\x12\x0e\n\x06shards\x18\x03 \x03(\x04\x12)\n\x07\x64\x65vices\x18\x04 \x03(\x0b\x32\x18.dwd.admin.v1.DeviceInfo\"\xc6\x06\n\x0e\x42\x61\x63kupSettings\x12\x11\n\x04repo\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x13\n\x06\x62ucket\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06prefix\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x15\n\x08schedule\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x11\n\x04zone\x18\x05 \x01(\tH\x04\x88\x01\x01\x12\x1b\n\x0ewindow_seconds\x18\x06 \x01(\rH\x05\x88\x01\x01\x12\x17\n\ncontinuous\x18\x07 \x01(\x08H\x06\x88\x01\x01\x12\x13\n\x06urgent\x18\x08 \x01(\x08H\x07\x88\x01\x01\x12\x1d\n\x10\x62ytes_per_second\x18\t \x01(\x04H\x08\x88\x01\x01\x12\x17\n\nhold_bytes\x18\n \x01(\x04H\t\x88\x01\x01\x12\"\n\x15rpo_objective_seconds\x18\x0b \x01(\rH\n\x88\x01\x01\x12\x16\n\tkeep_last\x18\x0c \x01(\rH\x0b\x88\x01\x01\x12\x17\n\nkeep_daily\x18\r \x01(\rH\x0c\x88\x01\x01\x12\x18\n\x0bkeep_weekly\x18\x0e \x01(\rH\r\x88\x01\x01\x12\x19\n\x0ckeep_monthly\x18\x0f \x01(\rH\x0e\x88\x01\x01\x12\x18\n\x0bkeep_yearly\x18\x10 \x01(\rH\x0f\x88\x01\x01\x12$\n\x17keep_point_in_time_days\x18\x11 \x01(\rH\x10\x88\x01\x01\x12%\n\x18\x61rchive_interval_seconds\x18\x12 \x01(\rH\x11\x88\x01\x01\x12\x1d\n\x10hold_bytes_fixed\x18\x13 \x01(\x08H\x12\x88\x01\x01\x42\x07\n\x05_repoB\t\n\x07_bucketB\t\n\x07_prefixB\x0b\n\t_scheduleB\x07\n\x05_zoneB\x11\n\x0f_window_secondsB\r\n\x0b_continuousB\t\n\x07_urgentB\x13\n\x11_bytes_per_secondB\r\n\x0b_hold_bytesB\x18\n\x16_rpo_objective_secondsB\x0c\n\n_keep_lastB\r\n\x0b_keep_dailyB\x0e\n\x0c_keep_weeklyB\x0f\n\r_keep_monthlyB\x0e\n\x0c_keep_yearlyB\x1a\n\x18_keep_point_in_time_daysB\x1b\n\x19_archive_interval_secondsB\x13\n\x11_hold_bytes_fixed\"\xb7\x03\n\x10\x42\x61\x63kupPolicyInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x08settings\x18\x02 \x01(\x0b\x32\x1c.dwd.admin.v1.BackupSettings\x12\x13\n\x0blast_backup\x18\x03 \x01(\t\x12\x1b\n\x13last_backup_unix_ms\x18\x04 \x01(\x03\x12\x14\n\x0cnext_unix_ms\x18\x05 \x01(\x03\x12\x13\n\x0brunning_job\x18\x06 \x01(\t\x12\x18\n\x0brpo_seconds\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12!\n\x19recoverable_until_unix_ms\x18\x08 \x01(\x03\x12\x12\n\nheld_bytes\x18\t \x01(\x04\x12\x0e\n\x06\x61larms\x18\n \x03(\t\x12\x1d\n\x15\x61rchive_every_seconds\x18\x0b \x01(\r\x12\x18\n\x10monthly_requests\x18\x0c \x01(\x04\x12\x1a\n\rscope_changed\x18\r \x01(\x08H\x01\x88\x01\x01\x12\x19\n\x11inspected_unix_ms\x18\x0e \x01(\x03\x12\x15\n\rtarget_damage\x18\x0f \x01(\tB\x0e\n\x0c_rpo_secondsB\x10\n\x0e_scope_changed\"(\n\x18\x46lushBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"V\n\x16SetBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x08settings\x18\x02 \x01(\x0b\x32\x1c.dwd.admin.v1.BackupSettings\":\n\x19ListBackupPoliciesRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07inspect\x18\x02 \x01(\x08\"K\n\x17ListBackupPoliciesReply\x12\x30\n\x08policies\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.BackupPolicyInfo\")\n\x19RemoveBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17RemoveBackupPolicyReply2\xb6\x06\n\x07\x42\x61\x63kups\x12\x82\x01\n\x0fSetBackupPolicy\x12$.dwd.admin.v1.SetBackupPolicyRequest\x1a\x1e.dwd.admin.v1.BackupPolicyInfo\")\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/backup/policies/{name}:\x01*\x12\x85\x01\n\x12ListBackupPolicies\x12\'.dwd.admin.v1.ListBackupPoliciesRequest\x1a%.dwd.admin.v1.ListBackupPoliciesReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/backup/policies\x12\x8c\x01\n\x11\x46lushBackupPolicy\x12&.dwd.admin.v1.FlushBackupPolicyRequest\x1a\x1e.dwd.admin.v1.BackupPolicyInfo\"/\x82\xd3\xe4\x93\x02)\"$/api/v1/backup/policies/{name}/flush:\x01*\x12\x8c\x01\n\x12RemoveBackupPolicy\x12\'.dwd.admin.v1.RemoveBackupPolicyRequest\x1a%.dwd.admin.v1.RemoveBackupPolicyReply\"&\x82\xd3\xe4\x93\x02 *\x1e/api/v1/backup/policies/{name}\x12U\n\rScanForBackup\x12\".dwd.admin.v1.ScanForBackupRequest\x1a .dwd.admin.v1.ScanForBackupReply\x12R\n\x0cGetFreeSpace\x12!.dwd.admin.v1.GetFreeSpaceRequest\x1a\x1f.dwd.admin.v1.GetFreeSpaceReply\x12U\n\rInspectBackup\x12\".dwd.admin.v1.InspectBackupRequest\x1a .dwd.admin.v1.InspectBackupReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/backups.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"&\n\x14InspectBackupRequest\x12\x0e\n\x06policy\x18\x01 \x01(\t\"(\n\x12InspectBackupReply\x12\x12\n\ninspection\x18\x01 \x01(\x0c\"%\n\x14ScanForBackupRequest\x12\r\n\x05slice\x18\x01 \x01(\x0c\"$\n\x12ScanForBackupReply\x12\x0e\n\x06result\x18\x01 \x01(\x0c\"\x15\n\x13GetFreeSpaceRequest\"w\n\x11GetFreeSpaceReply\x12\x12\n\nfree_bytes\x18\x01 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\x12\x0e\n\x06shards\x18\x03 \x03(\x04\x12)\n\x07\x64\x65vices\x18\x04 \x03(\x0b\x32\x18.dwd.admin.v1.DeviceInfo\"\xc6\x06\n\x0e\x42\x61\x63kupSettings\x12\x11\n\x04repo\x18\x01 \x01(\tH\x00\x88\x01\x01\x12\x13\n\x06\x62ucket\x18\x02 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06prefix\x18\x03 \x01(\tH\x02\x88\x01\x01\x12\x15\n\x08schedule\x18\x04 \x01(\tH\x03\x88\x01\x01\x12\x11\n\x04zone\x18\x05 \x01(\tH\x04\x88\x01\x01\x12\x1b\n\x0ewindow_seconds\x18\x06 \x01(\rH\x05\x88\x01\x01\x12\x17\n\ncontinuous\x18\x07 \x01(\x08H\x06\x88\x01\x01\x12\x13\n\x06urgent\x18\x08 \x01(\x08H\x07\x88\x01\x01\x12\x1d\n\x10\x62ytes_per_second\x18\t \x01(\x04H\x08\x88\x01\x01\x12\x17\n\nhold_bytes\x18\n \x01(\x04H\t\x88\x01\x01\x12\"\n\x15rpo_objective_seconds\x18\x0b \x01(\rH\n\x88\x01\x01\x12\x16\n\tkeep_last\x18\x0c \x01(\rH\x0b\x88\x01\x01\x12\x17\n\nkeep_daily\x18\r \x01(\rH\x0c\x88\x01\x01\x12\x18\n\x0bkeep_weekly\x18\x0e \x01(\rH\r\x88\x01\x01\x12\x19\n\x0ckeep_monthly\x18\x0f \x01(\rH\x0e\x88\x01\x01\x12\x18\n\x0bkeep_yearly\x18\x10 \x01(\rH\x0f\x88\x01\x01\x12$\n\x17keep_point_in_time_days\x18\x11 \x01(\rH\x10\x88\x01\x01\x12%\n\x18\x61rchive_interval_seconds\x18\x12 \x01(\rH\x11\x88\x01\x01\x12\x1d\n\x10hold_bytes_fixed\x18\x13 \x01(\x08H\x12\x88\x01\x01\x42\x07\n\x05_repoB\t\n\x07_bucketB\t\n\x07_prefixB\x0b\n\t_scheduleB\x07\n\x05_zoneB\x11\n\x0f_window_secondsB\r\n\x0b_continuousB\t\n\x07_urgentB\x13\n\x11_bytes_per_secondB\r\n\x0b_hold_bytesB\x18\n\x16_rpo_objective_secondsB\x0c\n\n_keep_lastB\r\n\x0b_keep_dailyB\x0e\n\x0c_keep_weeklyB\x0f\n\r_keep_monthlyB\x0e\n\x0c_keep_yearlyB\x1a\n\x18_keep_point_in_time_daysB\x1b\n\x19_archive_interval_secondsB\x13\n\x11_hold_bytes_fixed\"\xb7\x03\n\x10\x42\x61\x63kupPolicyInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x08settings\x18\x02 \x01(\x0b\x32\x1c.dwd.admin.v1.BackupSettings\x12\x13\n\x0blast_backup\x18\x03 \x01(\t\x12\x1b\n\x13last_backup_unix_ms\x18\x04 \x01(\x03\x12\x14\n\x0cnext_unix_ms\x18\x05 \x01(\x03\x12\x13\n\x0brunning_job\x18\x06 \x01(\t\x12\x18\n\x0brpo_seconds\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12!\n\x19recoverable_until_unix_ms\x18\x08 \x01(\x03\x12\x12\n\nheld_bytes\x18\t \x01(\x04\x12\x0e\n\x06\x61larms\x18\n \x03(\t\x12\x1d\n\x15\x61rchive_every_seconds\x18\x0b \x01(\r\x12\x18\n\x10monthly_requests\x18\x0c \x01(\x04\x12\x1a\n\rscope_changed\x18\r \x01(\x08H\x01\x88\x01\x01\x12\x19\n\x11inspected_unix_ms\x18\x0e \x01(\x03\x12\x15\n\rtarget_damage\x18\x0f \x01(\tB\x0e\n\x0c_rpo_secondsB\x10\n\x0e_scope_changed\"(\n\x18\x46lushBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"V\n\x16SetBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12.\n\x08settings\x18\x02 \x01(\x0b\x32\x1c.dwd.admin.v1.BackupSettings\":\n\x19ListBackupPoliciesRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07inspect\x18\x02 \x01(\x08\"K\n\x17ListBackupPoliciesReply\x12\x30\n\x08policies\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.BackupPolicyInfo\")\n\x19RemoveBackupPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x19\n\x17RemoveBackupPolicyReply2\xee\x06\n\x07\x42\x61\x63kups\x12\x89\x01\n\x0fSetBackupPolicy\x12$.dwd.admin.v1.SetBackupPolicyRequest\x1a\x1e.dwd.admin.v1.BackupPolicyInfo\"0\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/backup/policies/{name}:\x01*\x12\x8c\x01\n\x12ListBackupPolicies\x12\'.dwd.admin.v1.ListBackupPoliciesRequest\x1a%.dwd.admin.v1.ListBackupPoliciesReply\"&\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/backup/policies\x12\x97\x01\n\x11\x46lushBackupPolicy\x12&.dwd.admin.v1.FlushBackupPolicyRequest\x1a\x1e.dwd.admin.v1.BackupPolicyInfo\":\x8a\xb5\x18\x07\n\x03\x02\x03\x04\x30\x01\x82\xd3\xe4\x93\x02)\"$/api/v1/backup/policies/{name}/flush:\x01*\x12\x93\x01\n\x12RemoveBackupPolicy\x12\'.dwd.admin.v1.RemoveBackupPolicyRequest\x1a%.dwd.admin.v1.RemoveBackupPolicyReply\"-\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02 *\x1e/api/v1/backup/policies/{name}\x12]\n\rScanForBackup\x12\".dwd.admin.v1.ScanForBackupRequest\x1a .dwd.admin.v1.ScanForBackupReply\"\x06\x8a\xb5\x18\x02\x10\x01\x12Z\n\x0cGetFreeSpace\x12!.dwd.admin.v1.GetFreeSpaceRequest\x1a\x1f.dwd.admin.v1.GetFreeSpaceReply\"\x06\x8a\xb5\x18\x02\x10\x01\x12]\n\rInspectBackup\x12\".dwd.admin.v1.InspectBackupRequest\x1a .dwd.admin.v1.InspectBackupReply\"\x06\x8a\xb5\x18\x02\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,41 +35,47 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.backups_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BACKUPS'].methods_by_name['SetBackupPolicy']._loaded_options = None
-  _globals['_BACKUPS'].methods_by_name['SetBackupPolicy']._serialized_options = b'\202\323\344\223\002#\032\036/api/v1/backup/policies/{name}:\001*'
+  _globals['_BACKUPS'].methods_by_name['SetBackupPolicy']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002#\032\036/api/v1/backup/policies/{name}:\001*'
   _globals['_BACKUPS'].methods_by_name['ListBackupPolicies']._loaded_options = None
-  _globals['_BACKUPS'].methods_by_name['ListBackupPolicies']._serialized_options = b'\202\323\344\223\002\031\022\027/api/v1/backup/policies'
+  _globals['_BACKUPS'].methods_by_name['ListBackupPolicies']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\031\022\027/api/v1/backup/policies'
   _globals['_BACKUPS'].methods_by_name['FlushBackupPolicy']._loaded_options = None
-  _globals['_BACKUPS'].methods_by_name['FlushBackupPolicy']._serialized_options = b'\202\323\344\223\002)\"$/api/v1/backup/policies/{name}/flush:\001*'
+  _globals['_BACKUPS'].methods_by_name['FlushBackupPolicy']._serialized_options = b'\212\265\030\007\n\003\002\003\0040\001\202\323\344\223\002)\"$/api/v1/backup/policies/{name}/flush:\001*'
   _globals['_BACKUPS'].methods_by_name['RemoveBackupPolicy']._loaded_options = None
-  _globals['_BACKUPS'].methods_by_name['RemoveBackupPolicy']._serialized_options = b'\202\323\344\223\002 *\036/api/v1/backup/policies/{name}'
-  _globals['_INSPECTBACKUPREQUEST']._serialized_start=100
-  _globals['_INSPECTBACKUPREQUEST']._serialized_end=138
-  _globals['_INSPECTBACKUPREPLY']._serialized_start=140
-  _globals['_INSPECTBACKUPREPLY']._serialized_end=180
-  _globals['_SCANFORBACKUPREQUEST']._serialized_start=182
-  _globals['_SCANFORBACKUPREQUEST']._serialized_end=219
-  _globals['_SCANFORBACKUPREPLY']._serialized_start=221
-  _globals['_SCANFORBACKUPREPLY']._serialized_end=257
-  _globals['_GETFREESPACEREQUEST']._serialized_start=259
-  _globals['_GETFREESPACEREQUEST']._serialized_end=280
-  _globals['_GETFREESPACEREPLY']._serialized_start=282
-  _globals['_GETFREESPACEREPLY']._serialized_end=401
-  _globals['_BACKUPSETTINGS']._serialized_start=404
-  _globals['_BACKUPSETTINGS']._serialized_end=1242
-  _globals['_BACKUPPOLICYINFO']._serialized_start=1245
-  _globals['_BACKUPPOLICYINFO']._serialized_end=1684
-  _globals['_FLUSHBACKUPPOLICYREQUEST']._serialized_start=1686
-  _globals['_FLUSHBACKUPPOLICYREQUEST']._serialized_end=1726
-  _globals['_SETBACKUPPOLICYREQUEST']._serialized_start=1728
-  _globals['_SETBACKUPPOLICYREQUEST']._serialized_end=1814
-  _globals['_LISTBACKUPPOLICIESREQUEST']._serialized_start=1816
-  _globals['_LISTBACKUPPOLICIESREQUEST']._serialized_end=1874
-  _globals['_LISTBACKUPPOLICIESREPLY']._serialized_start=1876
-  _globals['_LISTBACKUPPOLICIESREPLY']._serialized_end=1951
-  _globals['_REMOVEBACKUPPOLICYREQUEST']._serialized_start=1953
-  _globals['_REMOVEBACKUPPOLICYREQUEST']._serialized_end=1994
-  _globals['_REMOVEBACKUPPOLICYREPLY']._serialized_start=1996
-  _globals['_REMOVEBACKUPPOLICYREPLY']._serialized_end=2021
-  _globals['_BACKUPS']._serialized_start=2024
-  _globals['_BACKUPS']._serialized_end=2846
+  _globals['_BACKUPS'].methods_by_name['RemoveBackupPolicy']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002 *\036/api/v1/backup/policies/{name}'
+  _globals['_BACKUPS'].methods_by_name['ScanForBackup']._loaded_options = None
+  _globals['_BACKUPS'].methods_by_name['ScanForBackup']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_BACKUPS'].methods_by_name['GetFreeSpace']._loaded_options = None
+  _globals['_BACKUPS'].methods_by_name['GetFreeSpace']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_BACKUPS'].methods_by_name['InspectBackup']._loaded_options = None
+  _globals['_BACKUPS'].methods_by_name['InspectBackup']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_INSPECTBACKUPREQUEST']._serialized_start=128
+  _globals['_INSPECTBACKUPREQUEST']._serialized_end=166
+  _globals['_INSPECTBACKUPREPLY']._serialized_start=168
+  _globals['_INSPECTBACKUPREPLY']._serialized_end=208
+  _globals['_SCANFORBACKUPREQUEST']._serialized_start=210
+  _globals['_SCANFORBACKUPREQUEST']._serialized_end=247
+  _globals['_SCANFORBACKUPREPLY']._serialized_start=249
+  _globals['_SCANFORBACKUPREPLY']._serialized_end=285
+  _globals['_GETFREESPACEREQUEST']._serialized_start=287
+  _globals['_GETFREESPACEREQUEST']._serialized_end=308
+  _globals['_GETFREESPACEREPLY']._serialized_start=310
+  _globals['_GETFREESPACEREPLY']._serialized_end=429
+  _globals['_BACKUPSETTINGS']._serialized_start=432
+  _globals['_BACKUPSETTINGS']._serialized_end=1270
+  _globals['_BACKUPPOLICYINFO']._serialized_start=1273
+  _globals['_BACKUPPOLICYINFO']._serialized_end=1712
+  _globals['_FLUSHBACKUPPOLICYREQUEST']._serialized_start=1714
+  _globals['_FLUSHBACKUPPOLICYREQUEST']._serialized_end=1754
+  _globals['_SETBACKUPPOLICYREQUEST']._serialized_start=1756
+  _globals['_SETBACKUPPOLICYREQUEST']._serialized_end=1842
+  _globals['_LISTBACKUPPOLICIESREQUEST']._serialized_start=1844
+  _globals['_LISTBACKUPPOLICIESREQUEST']._serialized_end=1902
+  _globals['_LISTBACKUPPOLICIESREPLY']._serialized_start=1904
+  _globals['_LISTBACKUPPOLICIESREPLY']._serialized_end=1979
+  _globals['_REMOVEBACKUPPOLICYREQUEST']._serialized_start=1981
+  _globals['_REMOVEBACKUPPOLICYREQUEST']._serialized_end=2022
+  _globals['_REMOVEBACKUPPOLICYREPLY']._serialized_start=2024
+  _globals['_REMOVEBACKUPPOLICYREPLY']._serialized_end=2049
+  _globals['_BACKUPS']._serialized_start=2052
+  _globals['_BACKUPS']._serialized_end=2930
 # @@protoc_insertion_point(module_scope)

@@ -22,35 +22,46 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/browsing.proto\x12\x0c\x64wd.admin.v1\"\xac\x01\n\rObjectVersion\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0e\n\x06latest\x18\x03 \x01(\x08\x12\x0e\n\x06marker\x18\x04 \x01(\x08\x12\x0c\n\x04size\x18\x05 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x06 \x01(\t\x12\x18\n\x10modified_unix_ms\x18\x07 \x01(\x03\x12\x13\n\x0bwriter_user\x18\x08 \x01(\t\x12\x12\n\nwriter_key\x18\t \x01(\t\"\x96\x01\n\x19ListObjectVersionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x65xact\x18\x03 \x01(\x08\x12\x11\n\tdelimiter\x18\x04 \x01(\t\x12\x11\n\tafter_key\x18\x05 \x01(\t\x12\x15\n\rafter_version\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\"\x96\x01\n\x17ListObjectVersionsReply\x12-\n\x08versions\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.ObjectVersion\x12\x10\n\x08prefixes\x18\x02 \x03(\t\x12\x10\n\x08next_key\x18\x03 \x01(\t\x12\x14\n\x0cnext_version\x18\x04 \x01(\t\x12\x12\n\nversioning\x18\x05 \x01(\t\"q\n\x1bRestoreObjectVersionRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x16\n\tseen_etag\x18\x04 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_seen_etag\"\\\n\x19\x44\x65leteListedObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x11\n\tseen_etag\x18\x04 \x01(\t\"*\n\x17\x44\x65leteListedObjectReply\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\"e\n\x12ShareObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0f\n\x07seconds\x18\x04 \x01(\r\x12\x10\n\x08\x65ndpoint\x18\x05 \x01(\t\"Y\n\x0cSharedObject\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x02 \x01(\x03\x12\x12\n\naccess_key\x18\x03 \x01(\t\x12\x0f\n\x07link_id\x18\x04 \x01(\t\"\'\n\x14UnshareObjectRequest\x12\x0f\n\x07link_id\x18\x01 \x01(\t\"+\n\x12UnshareObjectReply\x12\x15\n\rother_regions\x18\x01 \x03(\t2\xda\x03\n\x08\x42rowsing\x12\x64\n\x12ListObjectVersions\x12\'.dwd.admin.v1.ListObjectVersionsRequest\x1a%.dwd.admin.v1.ListObjectVersionsReply\x12^\n\x14RestoreObjectVersion\x12).dwd.admin.v1.RestoreObjectVersionRequest\x1a\x1b.dwd.admin.v1.ObjectVersion\x12\x64\n\x12\x44\x65leteListedObject\x12\'.dwd.admin.v1.DeleteListedObjectRequest\x1a%.dwd.admin.v1.DeleteListedObjectReply\x12K\n\x0bShareObject\x12 .dwd.admin.v1.ShareObjectRequest\x1a\x1a.dwd.admin.v1.SharedObject\x12U\n\rUnshareObject\x12\".dwd.admin.v1.UnshareObjectRequest\x1a .dwd.admin.v1.UnshareObjectReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/browsing.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\"\xac\x01\n\rObjectVersion\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0e\n\x06latest\x18\x03 \x01(\x08\x12\x0e\n\x06marker\x18\x04 \x01(\x08\x12\x0c\n\x04size\x18\x05 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x06 \x01(\t\x12\x18\n\x10modified_unix_ms\x18\x07 \x01(\x03\x12\x13\n\x0bwriter_user\x18\x08 \x01(\t\x12\x12\n\nwriter_key\x18\t \x01(\t\"\x96\x01\n\x19ListObjectVersionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x65xact\x18\x03 \x01(\x08\x12\x11\n\tdelimiter\x18\x04 \x01(\t\x12\x11\n\tafter_key\x18\x05 \x01(\t\x12\x15\n\rafter_version\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\"\x96\x01\n\x17ListObjectVersionsReply\x12-\n\x08versions\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.ObjectVersion\x12\x10\n\x08prefixes\x18\x02 \x03(\t\x12\x10\n\x08next_key\x18\x03 \x01(\t\x12\x14\n\x0cnext_version\x18\x04 \x01(\t\x12\x12\n\nversioning\x18\x05 \x01(\t\"q\n\x1bRestoreObjectVersionRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x16\n\tseen_etag\x18\x04 \x01(\tH\x00\x88\x01\x01\x42\x0c\n\n_seen_etag\"\\\n\x19\x44\x65leteListedObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x11\n\tseen_etag\x18\x04 \x01(\t\"*\n\x17\x44\x65leteListedObjectReply\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\"e\n\x12ShareObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0f\n\x07seconds\x18\x04 \x01(\r\x12\x10\n\x08\x65ndpoint\x18\x05 \x01(\t\"Y\n\x0cSharedObject\x12\x0b\n\x03url\x18\x01 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x02 \x01(\x03\x12\x12\n\naccess_key\x18\x03 \x01(\t\x12\x0f\n\x07link_id\x18\x04 \x01(\t\"\'\n\x14UnshareObjectRequest\x12\x0f\n\x07link_id\x18\x01 \x01(\t\"+\n\x12UnshareObjectReply\x12\x15\n\rother_regions\x18\x01 \x03(\t2\x9b\x04\n\x08\x42rowsing\x12o\n\x12ListObjectVersions\x12\'.dwd.admin.v1.ListObjectVersionsRequest\x1a%.dwd.admin.v1.ListObjectVersionsReply\"\t\x8a\xb5\x18\x05\n\x01\x01(\x02\x12l\n\x14RestoreObjectVersion\x12).dwd.admin.v1.RestoreObjectVersionRequest\x1a\x1b.dwd.admin.v1.ObjectVersion\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x04\x30\x01\x12r\n\x12\x44\x65leteListedObject\x12\'.dwd.admin.v1.DeleteListedObjectRequest\x1a%.dwd.admin.v1.DeleteListedObjectReply\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x05\x30\x01\x12W\n\x0bShareObject\x12 .dwd.admin.v1.ShareObjectRequest\x1a\x1a.dwd.admin.v1.SharedObject\"\n\x8a\xb5\x18\x06\n\x02\x02\x03(\x03\x12\x63\n\rUnshareObject\x12\".dwd.admin.v1.UnshareObjectRequest\x1a .dwd.admin.v1.UnshareObjectReply\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x08\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.browsing_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_OBJECTVERSION']._serialized_start=46
-  _globals['_OBJECTVERSION']._serialized_end=218
-  _globals['_LISTOBJECTVERSIONSREQUEST']._serialized_start=221
-  _globals['_LISTOBJECTVERSIONSREQUEST']._serialized_end=371
-  _globals['_LISTOBJECTVERSIONSREPLY']._serialized_start=374
-  _globals['_LISTOBJECTVERSIONSREPLY']._serialized_end=524
-  _globals['_RESTOREOBJECTVERSIONREQUEST']._serialized_start=526
-  _globals['_RESTOREOBJECTVERSIONREQUEST']._serialized_end=639
-  _globals['_DELETELISTEDOBJECTREQUEST']._serialized_start=641
-  _globals['_DELETELISTEDOBJECTREQUEST']._serialized_end=733
-  _globals['_DELETELISTEDOBJECTREPLY']._serialized_start=735
-  _globals['_DELETELISTEDOBJECTREPLY']._serialized_end=777
-  _globals['_SHAREOBJECTREQUEST']._serialized_start=779
-  _globals['_SHAREOBJECTREQUEST']._serialized_end=880
-  _globals['_SHAREDOBJECT']._serialized_start=882
-  _globals['_SHAREDOBJECT']._serialized_end=971
-  _globals['_UNSHAREOBJECTREQUEST']._serialized_start=973
-  _globals['_UNSHAREOBJECTREQUEST']._serialized_end=1012
-  _globals['_UNSHAREOBJECTREPLY']._serialized_start=1014
-  _globals['_UNSHAREOBJECTREPLY']._serialized_end=1057
-  _globals['_BROWSING']._serialized_start=1060
-  _globals['_BROWSING']._serialized_end=1534
+  _globals['_BROWSING'].methods_by_name['ListObjectVersions']._loaded_options = None
+  _globals['_BROWSING'].methods_by_name['ListObjectVersions']._serialized_options = b'\212\265\030\005\n\001\001(\002'
+  _globals['_BROWSING'].methods_by_name['RestoreObjectVersion']._loaded_options = None
+  _globals['_BROWSING'].methods_by_name['RestoreObjectVersion']._serialized_options = b'\212\265\030\010\n\002\002\003(\0040\001'
+  _globals['_BROWSING'].methods_by_name['DeleteListedObject']._loaded_options = None
+  _globals['_BROWSING'].methods_by_name['DeleteListedObject']._serialized_options = b'\212\265\030\010\n\002\002\003(\0050\001'
+  _globals['_BROWSING'].methods_by_name['ShareObject']._loaded_options = None
+  _globals['_BROWSING'].methods_by_name['ShareObject']._serialized_options = b'\212\265\030\006\n\002\002\003(\003'
+  _globals['_BROWSING'].methods_by_name['UnshareObject']._loaded_options = None
+  _globals['_BROWSING'].methods_by_name['UnshareObject']._serialized_options = b'\212\265\030\010\n\002\002\003(\0100\001'
+  _globals['_OBJECTVERSION']._serialized_start=74
+  _globals['_OBJECTVERSION']._serialized_end=246
+  _globals['_LISTOBJECTVERSIONSREQUEST']._serialized_start=249
+  _globals['_LISTOBJECTVERSIONSREQUEST']._serialized_end=399
+  _globals['_LISTOBJECTVERSIONSREPLY']._serialized_start=402
+  _globals['_LISTOBJECTVERSIONSREPLY']._serialized_end=552
+  _globals['_RESTOREOBJECTVERSIONREQUEST']._serialized_start=554
+  _globals['_RESTOREOBJECTVERSIONREQUEST']._serialized_end=667
+  _globals['_DELETELISTEDOBJECTREQUEST']._serialized_start=669
+  _globals['_DELETELISTEDOBJECTREQUEST']._serialized_end=761
+  _globals['_DELETELISTEDOBJECTREPLY']._serialized_start=763
+  _globals['_DELETELISTEDOBJECTREPLY']._serialized_end=805
+  _globals['_SHAREOBJECTREQUEST']._serialized_start=807
+  _globals['_SHAREOBJECTREQUEST']._serialized_end=908
+  _globals['_SHAREDOBJECT']._serialized_start=910
+  _globals['_SHAREDOBJECT']._serialized_end=999
+  _globals['_UNSHAREOBJECTREQUEST']._serialized_start=1001
+  _globals['_UNSHAREOBJECTREQUEST']._serialized_end=1040
+  _globals['_UNSHAREOBJECTREPLY']._serialized_start=1042
+  _globals['_UNSHAREOBJECTREPLY']._serialized_end=1085
+  _globals['_BROWSING']._serialized_start=1088
+  _globals['_BROWSING']._serialized_end=1627
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'dwd/admin/v1/bucket_configuration.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"/\n\x1dGetBucketConfigurationRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\\\n\x15\x42ucketDocumentRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x64ocument\x18\x03 \x01(\t\x12\x13\n\x0bseen_sha256\x18\n \x01(\t\"\x94\x01\n\x16SetBucketPolicyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\x12\x14\n\x0c\x61llow_public\x18\x03 \x01(\x08\x12\x13\n\x0bseen_sha256\x18\x04 \x01(\t\x12\x19\n\x11seen_block_sha256\x18\x05 \x01(\t\x12\x12\n\nkeep_block\x18\x06 \x01(\x08\"\x84\x02\n\x17\x42ucketConfigurationInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x12\n\nversioning\x18\x02 \x01(\t\x12\x13\n\x0bobject_lock\x18\x03 \x01(\x08\x12\x16\n\x0eretention_mode\x18\x04 \x01(\t\x12\x16\n\x0eretention_days\x18\x05 \x01(\r\x12\x0e\n\x06policy\x18\x06 \x01(\t\x12\x11\n\tlifecycle\x18\x07 \x01(\t\x12\x0c\n\x04\x63ors\x18\x08 \x01(\t\x12\x0f\n\x07tagging\x18\t \x01(\t\x12\x11\n\tmigration\x18\n \x01(\t\x12\x15\n\rpolicy_sha256\x18\x0b \x01(\t\x12\x14\n\x0c\x62lock_sha256\x18\x0c \x01(\t\"Z\n\x12\x43heckDocumentReply\x12\x0f\n\x07problem\x18\x01 \x01(\t\x12\x0e\n\x06public\x18\x02 \x01(\x08\x12\x11\n\tunchanged\x18\x03 \x01(\x08\x12\x10\n\x08\x61s_minio\x18\x04 \x01(\x08\x32\xe6\x04\n\x13\x42ucketConfiguration\x12\x9c\x01\n\x16GetBucketConfiguration\x12+.dwd.admin.v1.GetBucketConfigurationRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\".\x82\xd3\xe4\x93\x02(\x12&/api/v1/buckets/{bucket}/configuration\x12\x9e\x01\n\x16SetBucketConfiguration\x12#.dwd.admin.v1.BucketDocumentRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\"8\x82\xd3\xe4\x93\x02\x32\x1a-/api/v1/buckets/{bucket}/configuration/{kind}:\x01*\x12\x8a\x01\n\x0fSetBucketPolicy\x12$.dwd.admin.v1.SetBucketPolicyRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\"*\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/buckets/{bucket}/policy:\x01*\x12\x81\x01\n\rCheckDocument\x12#.dwd.admin.v1.BucketDocumentRequest\x1a .dwd.admin.v1.CheckDocumentReply\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/documents/{kind}:check:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\'dwd/admin/v1/bucket_configuration.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"/\n\x1dGetBucketConfigurationRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\\\n\x15\x42ucketDocumentRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x64ocument\x18\x03 \x01(\t\x12\x13\n\x0bseen_sha256\x18\n \x01(\t\"\x94\x01\n\x16SetBucketPolicyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08\x64ocument\x18\x02 \x01(\t\x12\x14\n\x0c\x61llow_public\x18\x03 \x01(\x08\x12\x13\n\x0bseen_sha256\x18\x04 \x01(\t\x12\x19\n\x11seen_block_sha256\x18\x05 \x01(\t\x12\x12\n\nkeep_block\x18\x06 \x01(\x08\"\x84\x02\n\x17\x42ucketConfigurationInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x12\n\nversioning\x18\x02 \x01(\t\x12\x13\n\x0bobject_lock\x18\x03 \x01(\x08\x12\x16\n\x0eretention_mode\x18\x04 \x01(\t\x12\x16\n\x0eretention_days\x18\x05 \x01(\r\x12\x0e\n\x06policy\x18\x06 \x01(\t\x12\x11\n\tlifecycle\x18\x07 \x01(\t\x12\x0c\n\x04\x63ors\x18\x08 \x01(\t\x12\x0f\n\x07tagging\x18\t \x01(\t\x12\x11\n\tmigration\x18\n \x01(\t\x12\x15\n\rpolicy_sha256\x18\x0b \x01(\t\x12\x14\n\x0c\x62lock_sha256\x18\x0c \x01(\t\"Z\n\x12\x43heckDocumentReply\x12\x0f\n\x07problem\x18\x01 \x01(\t\x12\x0e\n\x06public\x18\x02 \x01(\x08\x12\x11\n\tunchanged\x18\x03 \x01(\x08\x12\x10\n\x08\x61s_minio\x18\x04 \x01(\x08\x32\x8b\x05\n\x13\x42ucketConfiguration\x12\xa3\x01\n\x16GetBucketConfiguration\x12+.dwd.admin.v1.GetBucketConfigurationRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\"5\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02(\x12&/api/v1/buckets/{bucket}/configuration\x12\xaa\x01\n\x16SetBucketConfiguration\x12#.dwd.admin.v1.BucketDocumentRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\"D\x8a\xb5\x18\x08\n\x02\x02\x03(\x06\x30\x02\x82\xd3\xe4\x93\x02\x32\x1a-/api/v1/buckets/{bucket}/configuration/{kind}:\x01*\x12\x95\x01\n\x0fSetBucketPolicy\x12$.dwd.admin.v1.SetBucketPolicyRequest\x1a%.dwd.admin.v1.BucketConfigurationInfo\"5\x8a\xb5\x18\x07\n\x01\x02(\x06\x30\x01\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/buckets/{bucket}/policy:\x01*\x12\x88\x01\n\rCheckDocument\x12#.dwd.admin.v1.BucketDocumentRequest\x1a .dwd.admin.v1.CheckDocumentReply\"0\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/documents/{kind}:check:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +34,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.bucket_configu
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BUCKETCONFIGURATION'].methods_by_name['GetBucketConfiguration']._loaded_options = None
-  _globals['_BUCKETCONFIGURATION'].methods_by_name['GetBucketConfiguration']._serialized_options = b'\202\323\344\223\002(\022&/api/v1/buckets/{bucket}/configuration'
+  _globals['_BUCKETCONFIGURATION'].methods_by_name['GetBucketConfiguration']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002(\022&/api/v1/buckets/{bucket}/configuration'
   _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketConfiguration']._loaded_options = None
-  _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketConfiguration']._serialized_options = b'\202\323\344\223\0022\032-/api/v1/buckets/{bucket}/configuration/{kind}:\001*'
+  _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketConfiguration']._serialized_options = b'\212\265\030\010\n\002\002\003(\0060\002\202\323\344\223\0022\032-/api/v1/buckets/{bucket}/configuration/{kind}:\001*'
   _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketPolicy']._loaded_options = None
-  _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketPolicy']._serialized_options = b'\202\323\344\223\002$\032\037/api/v1/buckets/{bucket}/policy:\001*'
+  _globals['_BUCKETCONFIGURATION'].methods_by_name['SetBucketPolicy']._serialized_options = b'\212\265\030\007\n\001\002(\0060\001\202\323\344\223\002$\032\037/api/v1/buckets/{bucket}/policy:\001*'
   _globals['_BUCKETCONFIGURATION'].methods_by_name['CheckDocument']._loaded_options = None
-  _globals['_BUCKETCONFIGURATION'].methods_by_name['CheckDocument']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/documents/{kind}:check:\001*'
-  _globals['_GETBUCKETCONFIGURATIONREQUEST']._serialized_start=87
-  _globals['_GETBUCKETCONFIGURATIONREQUEST']._serialized_end=134
-  _globals['_BUCKETDOCUMENTREQUEST']._serialized_start=136
-  _globals['_BUCKETDOCUMENTREQUEST']._serialized_end=228
-  _globals['_SETBUCKETPOLICYREQUEST']._serialized_start=231
-  _globals['_SETBUCKETPOLICYREQUEST']._serialized_end=379
-  _globals['_BUCKETCONFIGURATIONINFO']._serialized_start=382
-  _globals['_BUCKETCONFIGURATIONINFO']._serialized_end=642
-  _globals['_CHECKDOCUMENTREPLY']._serialized_start=644
-  _globals['_CHECKDOCUMENTREPLY']._serialized_end=734
-  _globals['_BUCKETCONFIGURATION']._serialized_start=737
-  _globals['_BUCKETCONFIGURATION']._serialized_end=1351
+  _globals['_BUCKETCONFIGURATION'].methods_by_name['CheckDocument']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002#\"\036/api/v1/documents/{kind}:check:\001*'
+  _globals['_GETBUCKETCONFIGURATIONREQUEST']._serialized_start=115
+  _globals['_GETBUCKETCONFIGURATIONREQUEST']._serialized_end=162
+  _globals['_BUCKETDOCUMENTREQUEST']._serialized_start=164
+  _globals['_BUCKETDOCUMENTREQUEST']._serialized_end=256
+  _globals['_SETBUCKETPOLICYREQUEST']._serialized_start=259
+  _globals['_SETBUCKETPOLICYREQUEST']._serialized_end=407
+  _globals['_BUCKETCONFIGURATIONINFO']._serialized_start=410
+  _globals['_BUCKETCONFIGURATIONINFO']._serialized_end=670
+  _globals['_CHECKDOCUMENTREPLY']._serialized_start=672
+  _globals['_CHECKDOCUMENTREPLY']._serialized_end=762
+  _globals['_BUCKETCONFIGURATION']._serialized_start=765
+  _globals['_BUCKETCONFIGURATION']._serialized_end=1416
 # @@protoc_insertion_point(module_scope)

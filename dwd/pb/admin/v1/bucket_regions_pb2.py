@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!dwd/admin/v1/bucket_regions.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\")\n\x17GetBucketRegionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\xbc\x02\n\x17SetBucketRegionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07regions\x18\x02 \x03(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x13\n\x0b\x63onsistency\x18\x04 \x01(\t\x12\x16\n\x0esurvive_region\x18\x0f \x01(\x08\x12\x17\n\x0frelearn_without\x18\x10 \x03(\t\x12\x18\n\x0brpo_seconds\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x11\n\trpo_guard\x18\x06 \x01(\t\x12\x19\n\x0cread_through\x18\x14 \x01(\x08H\x01\x88\x01\x01\x12\x15\n\x08redirect\x18\x15 \x01(\x08H\x02\x88\x01\x01\x12\x19\n\x11with_stale_copies\x18\x16 \x01(\x08\x42\x0e\n\x0c_rpo_secondsB\x0f\n\r_read_throughB\x0b\n\t_redirect\"\x91\x01\n\x10StrongBucketInfo\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12\x0e\n\x06voters\x18\x03 \x03(\t\x12\x10\n\x08majority\x18\x04 \x01(\r\x12\x17\n\x0fsurvives_region\x18\x05 \x01(\x08\x12\x10\n\x08survival\x18\x06 \x01(\t\x12\x0e\n\x06\x61\x62sent\x18\x07 \x01(\t\"\xaf\x02\n\x11\x42ucketRegionsInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07regions\x18\x02 \x03(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x13\n\x0b\x63onsistency\x18\x04 \x01(\t\x12.\n\x06strong\x18\x0f \x01(\x0b\x32\x1e.dwd.admin.v1.StrongBucketInfo\x12\x13\n\x0brpo_seconds\x18\x05 \x01(\r\x12\x11\n\trpo_guard\x18\x06 \x01(\t\x12\x0e\n\x06quorum\x18\x07 \x01(\r\x12\r\n\x05rules\x18\x14 \x03(\t\x12\x14\n\x0cread_through\x18\x15 \x01(\x08\x12\x0f\n\x07seeding\x18\x16 \x01(\x08\x12\x10\n\x08redirect\x18\x17 \x01(\x08\x12\x14\n\x07partial\x18\x18 \x01(\x08H\x00\x88\x01\x01\x42\n\n\x08_partial2\xa0\x02\n\rBucketRegions\x12\x84\x01\n\x10GetBucketRegions\x12%.dwd.admin.v1.GetBucketRegionsRequest\x1a\x1f.dwd.admin.v1.BucketRegionsInfo\"(\x82\xd3\xe4\x93\x02\"\x12 /api/v1/buckets/{bucket}/regions\x12\x87\x01\n\x10SetBucketRegions\x12%.dwd.admin.v1.SetBucketRegionsRequest\x1a\x1f.dwd.admin.v1.BucketRegionsInfo\"+\x82\xd3\xe4\x93\x02%\x1a /api/v1/buckets/{bucket}/regions:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!dwd/admin/v1/bucket_regions.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\")\n\x17GetBucketRegionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"\xbc\x02\n\x17SetBucketRegionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07regions\x18\x02 \x03(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x13\n\x0b\x63onsistency\x18\x04 \x01(\t\x12\x16\n\x0esurvive_region\x18\x0f \x01(\x08\x12\x17\n\x0frelearn_without\x18\x10 \x03(\t\x12\x18\n\x0brpo_seconds\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\x11\n\trpo_guard\x18\x06 \x01(\t\x12\x19\n\x0cread_through\x18\x14 \x01(\x08H\x01\x88\x01\x01\x12\x15\n\x08redirect\x18\x15 \x01(\x08H\x02\x88\x01\x01\x12\x19\n\x11with_stale_copies\x18\x16 \x01(\x08\x42\x0e\n\x0c_rpo_secondsB\x0f\n\r_read_throughB\x0b\n\t_redirect\"\x91\x01\n\x10StrongBucketInfo\x12\r\n\x05state\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12\x0e\n\x06voters\x18\x03 \x03(\t\x12\x10\n\x08majority\x18\x04 \x01(\r\x12\x17\n\x0fsurvives_region\x18\x05 \x01(\x08\x12\x10\n\x08survival\x18\x06 \x01(\t\x12\x0e\n\x06\x61\x62sent\x18\x07 \x01(\t\"\xaf\x02\n\x11\x42ucketRegionsInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07regions\x18\x02 \x03(\t\x12\x12\n\neverywhere\x18\x03 \x01(\x08\x12\x13\n\x0b\x63onsistency\x18\x04 \x01(\t\x12.\n\x06strong\x18\x0f \x01(\x0b\x32\x1e.dwd.admin.v1.StrongBucketInfo\x12\x13\n\x0brpo_seconds\x18\x05 \x01(\r\x12\x11\n\trpo_guard\x18\x06 \x01(\t\x12\x0e\n\x06quorum\x18\x07 \x01(\r\x12\r\n\x05rules\x18\x14 \x03(\t\x12\x14\n\x0cread_through\x18\x15 \x01(\x08\x12\x0f\n\x07seeding\x18\x16 \x01(\x08\x12\x10\n\x08redirect\x18\x17 \x01(\x08\x12\x14\n\x07partial\x18\x18 \x01(\x08H\x00\x88\x01\x01\x42\n\n\x08_partial2\xb3\x02\n\rBucketRegions\x12\x8b\x01\n\x10GetBucketRegions\x12%.dwd.admin.v1.GetBucketRegionsRequest\x1a\x1f.dwd.admin.v1.BucketRegionsInfo\"/\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\"\x12 /api/v1/buckets/{bucket}/regions\x12\x93\x01\n\x10SetBucketRegions\x12%.dwd.admin.v1.SetBucketRegionsRequest\x1a\x1f.dwd.admin.v1.BucketRegionsInfo\"7\x8a\xb5\x18\x08\n\x02\x02\x03(\x06\x30\x02\x82\xd3\xe4\x93\x02%\x1a /api/v1/buckets/{bucket}/regions:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,17 +34,17 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.bucket_regions
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_BUCKETREGIONS'].methods_by_name['GetBucketRegions']._loaded_options = None
-  _globals['_BUCKETREGIONS'].methods_by_name['GetBucketRegions']._serialized_options = b'\202\323\344\223\002\"\022 /api/v1/buckets/{bucket}/regions'
+  _globals['_BUCKETREGIONS'].methods_by_name['GetBucketRegions']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\"\022 /api/v1/buckets/{bucket}/regions'
   _globals['_BUCKETREGIONS'].methods_by_name['SetBucketRegions']._loaded_options = None
-  _globals['_BUCKETREGIONS'].methods_by_name['SetBucketRegions']._serialized_options = b'\202\323\344\223\002%\032 /api/v1/buckets/{bucket}/regions:\001*'
-  _globals['_GETBUCKETREGIONSREQUEST']._serialized_start=81
-  _globals['_GETBUCKETREGIONSREQUEST']._serialized_end=122
-  _globals['_SETBUCKETREGIONSREQUEST']._serialized_start=125
-  _globals['_SETBUCKETREGIONSREQUEST']._serialized_end=441
-  _globals['_STRONGBUCKETINFO']._serialized_start=444
-  _globals['_STRONGBUCKETINFO']._serialized_end=589
-  _globals['_BUCKETREGIONSINFO']._serialized_start=592
-  _globals['_BUCKETREGIONSINFO']._serialized_end=895
-  _globals['_BUCKETREGIONS']._serialized_start=898
-  _globals['_BUCKETREGIONS']._serialized_end=1186
+  _globals['_BUCKETREGIONS'].methods_by_name['SetBucketRegions']._serialized_options = b'\212\265\030\010\n\002\002\003(\0060\002\202\323\344\223\002%\032 /api/v1/buckets/{bucket}/regions:\001*'
+  _globals['_GETBUCKETREGIONSREQUEST']._serialized_start=109
+  _globals['_GETBUCKETREGIONSREQUEST']._serialized_end=150
+  _globals['_SETBUCKETREGIONSREQUEST']._serialized_start=153
+  _globals['_SETBUCKETREGIONSREQUEST']._serialized_end=469
+  _globals['_STRONGBUCKETINFO']._serialized_start=472
+  _globals['_STRONGBUCKETINFO']._serialized_end=617
+  _globals['_BUCKETREGIONSINFO']._serialized_start=620
+  _globals['_BUCKETREGIONSINFO']._serialized_end=923
+  _globals['_BUCKETREGIONS']._serialized_start=926
+  _globals['_BUCKETREGIONS']._serialized_end=1233
 # @@protoc_insertion_point(module_scope)

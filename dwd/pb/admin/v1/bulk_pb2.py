@@ -22,45 +22,60 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/bulk.proto\x12\x0c\x64wd.admin.v1\"\x95\x01\n\x11PutObjectsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x36\n\x07objects\x18\x02 \x03(\x0b\x32%.dwd.admin.v1.PutObjectsRequest.Small\x1a\x38\n\x05Small\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\x8f\x01\n\x11GetObjectsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x37\n\x07objects\x18\x02 \x03(\x0b\x32&.dwd.admin.v1.GetObjectsRequest.Listed\x1a\x31\n\x06Listed\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\"6\n\tBulkReply\x12)\n\x07results\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.BulkResult\"7\n\nBulkResult\x12\x0c\n\x04\x65tag\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x65rror\x18\x03 \x01(\x0c\"Z\n\x11ReadObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04\x65tag\x18\x03 \x01(\t\x12\r\n\x05start\x18\x04 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x05 \x01(\x04\"\x1b\n\x0bObjectChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"@\n\x13GetPartSizesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04\x65tag\x18\x03 \x01(\t\"\"\n\x11GetPartSizesReply\x12\r\n\x05sizes\x18\x01 \x03(\x04\"F\n\x11OpenUploadRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x03 \x01(\t\"L\n\x0fOpenUploadReply\x12\x0e\n\x06upload\x18\x01 \x01(\t\x12)\n\x05parts\x18\x02 \x03(\x0b\x32\x1a.dwd.admin.v1.UploadedPart\",\n\x0cUploadedPart\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\"j\n\x0ePutPartRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06upload\x18\x03 \x01(\t\x12\x0e\n\x06number\x18\x04 \x01(\r\x12\x0c\n\x04size\x18\x05 \x01(\x04\x12\r\n\x05\x63hunk\x18\x06 \x01(\x0c\"o\n\x15\x43ompleteUploadRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06upload\x18\x03 \x01(\t\x12)\n\x05parts\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.UploadedPart2\x9c\x04\n\x04\x42ulk\x12\x46\n\nPutObjects\x12\x1f.dwd.admin.v1.PutObjectsRequest\x1a\x17.dwd.admin.v1.BulkReply\x12\x46\n\nGetObjects\x12\x1f.dwd.admin.v1.GetObjectsRequest\x1a\x17.dwd.admin.v1.BulkReply\x12J\n\nReadObject\x12\x1f.dwd.admin.v1.ReadObjectRequest\x1a\x19.dwd.admin.v1.ObjectChunk0\x01\x12R\n\x0cGetPartSizes\x12!.dwd.admin.v1.GetPartSizesRequest\x1a\x1f.dwd.admin.v1.GetPartSizesReply\x12L\n\nOpenUpload\x12\x1f.dwd.admin.v1.OpenUploadRequest\x1a\x1d.dwd.admin.v1.OpenUploadReply\x12\x45\n\x07PutPart\x12\x1c.dwd.admin.v1.PutPartRequest\x1a\x1a.dwd.admin.v1.UploadedPart(\x01\x12O\n\x0e\x43ompleteUpload\x12#.dwd.admin.v1.CompleteUploadRequest\x1a\x18.dwd.admin.v1.BulkResultb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/bulk.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\"\x95\x01\n\x11PutObjectsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x36\n\x07objects\x18\x02 \x03(\x0b\x32%.dwd.admin.v1.PutObjectsRequest.Small\x1a\x38\n\x05Small\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x02 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x03 \x01(\x0c\"\x8f\x01\n\x11GetObjectsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x37\n\x07objects\x18\x02 \x03(\x0b\x32&.dwd.admin.v1.GetObjectsRequest.Listed\x1a\x31\n\x06Listed\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\"6\n\tBulkReply\x12)\n\x07results\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.BulkResult\"7\n\nBulkResult\x12\x0c\n\x04\x65tag\x18\x01 \x01(\t\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\r\n\x05\x65rror\x18\x03 \x01(\x0c\"Z\n\x11ReadObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04\x65tag\x18\x03 \x01(\t\x12\r\n\x05start\x18\x04 \x01(\x04\x12\x0b\n\x03\x65nd\x18\x05 \x01(\x04\"\x1b\n\x0bObjectChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"@\n\x13GetPartSizesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04\x65tag\x18\x03 \x01(\t\"\"\n\x11GetPartSizesReply\x12\r\n\x05sizes\x18\x01 \x03(\x04\"F\n\x11OpenUploadRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x03 \x01(\t\"L\n\x0fOpenUploadReply\x12\x0e\n\x06upload\x18\x01 \x01(\t\x12)\n\x05parts\x18\x02 \x03(\x0b\x32\x1a.dwd.admin.v1.UploadedPart\",\n\x0cUploadedPart\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0c\n\x04\x65tag\x18\x02 \x01(\t\"j\n\x0ePutPartRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06upload\x18\x03 \x01(\t\x12\x0e\n\x06number\x18\x04 \x01(\r\x12\x0c\n\x04size\x18\x05 \x01(\x04\x12\r\n\x05\x63hunk\x18\x06 \x01(\x0c\"o\n\x15\x43ompleteUploadRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0e\n\x06upload\x18\x03 \x01(\t\x12)\n\x05parts\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.UploadedPart2\xf7\x04\n\x04\x42ulk\x12R\n\nPutObjects\x12\x1f.dwd.admin.v1.PutObjectsRequest\x1a\x17.dwd.admin.v1.BulkReply\"\n\x8a\xb5\x18\x06\n\x02\x02\x03(\x01\x12S\n\nGetObjects\x12\x1f.dwd.admin.v1.GetObjectsRequest\x1a\x17.dwd.admin.v1.BulkReply\"\x0b\x8a\xb5\x18\x07\n\x03\x02\x03\x04(\x01\x12W\n\nReadObject\x12\x1f.dwd.admin.v1.ReadObjectRequest\x1a\x19.dwd.admin.v1.ObjectChunk\"\x0b\x8a\xb5\x18\x07\n\x03\x02\x03\x04(\x03\x30\x01\x12]\n\x0cGetPartSizes\x12!.dwd.admin.v1.GetPartSizesRequest\x1a\x1f.dwd.admin.v1.GetPartSizesReply\"\t\x8a\xb5\x18\x05\n\x01\x01(\x03\x12Z\n\nOpenUpload\x12\x1f.dwd.admin.v1.OpenUploadRequest\x1a\x1d.dwd.admin.v1.OpenUploadReply\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x04\x30\x01\x12S\n\x07PutPart\x12\x1c.dwd.admin.v1.PutPartRequest\x1a\x1a.dwd.admin.v1.UploadedPart\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x04\x30\x01(\x01\x12]\n\x0e\x43ompleteUpload\x12#.dwd.admin.v1.CompleteUploadRequest\x1a\x18.dwd.admin.v1.BulkResult\"\x0c\x8a\xb5\x18\x08\n\x02\x02\x03(\x04\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.bulk_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_PUTOBJECTSREQUEST']._serialized_start=42
-  _globals['_PUTOBJECTSREQUEST']._serialized_end=191
-  _globals['_PUTOBJECTSREQUEST_SMALL']._serialized_start=135
-  _globals['_PUTOBJECTSREQUEST_SMALL']._serialized_end=191
-  _globals['_GETOBJECTSREQUEST']._serialized_start=194
-  _globals['_GETOBJECTSREQUEST']._serialized_end=337
-  _globals['_GETOBJECTSREQUEST_LISTED']._serialized_start=288
-  _globals['_GETOBJECTSREQUEST_LISTED']._serialized_end=337
-  _globals['_BULKREPLY']._serialized_start=339
-  _globals['_BULKREPLY']._serialized_end=393
-  _globals['_BULKRESULT']._serialized_start=395
-  _globals['_BULKRESULT']._serialized_end=450
-  _globals['_READOBJECTREQUEST']._serialized_start=452
-  _globals['_READOBJECTREQUEST']._serialized_end=542
-  _globals['_OBJECTCHUNK']._serialized_start=544
-  _globals['_OBJECTCHUNK']._serialized_end=571
-  _globals['_GETPARTSIZESREQUEST']._serialized_start=573
-  _globals['_GETPARTSIZESREQUEST']._serialized_end=637
-  _globals['_GETPARTSIZESREPLY']._serialized_start=639
-  _globals['_GETPARTSIZESREPLY']._serialized_end=673
-  _globals['_OPENUPLOADREQUEST']._serialized_start=675
-  _globals['_OPENUPLOADREQUEST']._serialized_end=745
-  _globals['_OPENUPLOADREPLY']._serialized_start=747
-  _globals['_OPENUPLOADREPLY']._serialized_end=823
-  _globals['_UPLOADEDPART']._serialized_start=825
-  _globals['_UPLOADEDPART']._serialized_end=869
-  _globals['_PUTPARTREQUEST']._serialized_start=871
-  _globals['_PUTPARTREQUEST']._serialized_end=977
-  _globals['_COMPLETEUPLOADREQUEST']._serialized_start=979
-  _globals['_COMPLETEUPLOADREQUEST']._serialized_end=1090
-  _globals['_BULK']._serialized_start=1093
-  _globals['_BULK']._serialized_end=1633
+  _globals['_BULK'].methods_by_name['PutObjects']._loaded_options = None
+  _globals['_BULK'].methods_by_name['PutObjects']._serialized_options = b'\212\265\030\006\n\002\002\003(\001'
+  _globals['_BULK'].methods_by_name['GetObjects']._loaded_options = None
+  _globals['_BULK'].methods_by_name['GetObjects']._serialized_options = b'\212\265\030\007\n\003\002\003\004(\001'
+  _globals['_BULK'].methods_by_name['ReadObject']._loaded_options = None
+  _globals['_BULK'].methods_by_name['ReadObject']._serialized_options = b'\212\265\030\007\n\003\002\003\004(\003'
+  _globals['_BULK'].methods_by_name['GetPartSizes']._loaded_options = None
+  _globals['_BULK'].methods_by_name['GetPartSizes']._serialized_options = b'\212\265\030\005\n\001\001(\003'
+  _globals['_BULK'].methods_by_name['OpenUpload']._loaded_options = None
+  _globals['_BULK'].methods_by_name['OpenUpload']._serialized_options = b'\212\265\030\010\n\002\002\003(\0040\001'
+  _globals['_BULK'].methods_by_name['PutPart']._loaded_options = None
+  _globals['_BULK'].methods_by_name['PutPart']._serialized_options = b'\212\265\030\010\n\002\002\003(\0040\001'
+  _globals['_BULK'].methods_by_name['CompleteUpload']._loaded_options = None
+  _globals['_BULK'].methods_by_name['CompleteUpload']._serialized_options = b'\212\265\030\010\n\002\002\003(\0040\001'
+  _globals['_PUTOBJECTSREQUEST']._serialized_start=70
+  _globals['_PUTOBJECTSREQUEST']._serialized_end=219
+  _globals['_PUTOBJECTSREQUEST_SMALL']._serialized_start=163
+  _globals['_PUTOBJECTSREQUEST_SMALL']._serialized_end=219
+  _globals['_GETOBJECTSREQUEST']._serialized_start=222
+  _globals['_GETOBJECTSREQUEST']._serialized_end=365
+  _globals['_GETOBJECTSREQUEST_LISTED']._serialized_start=316
+  _globals['_GETOBJECTSREQUEST_LISTED']._serialized_end=365
+  _globals['_BULKREPLY']._serialized_start=367
+  _globals['_BULKREPLY']._serialized_end=421
+  _globals['_BULKRESULT']._serialized_start=423
+  _globals['_BULKRESULT']._serialized_end=478
+  _globals['_READOBJECTREQUEST']._serialized_start=480
+  _globals['_READOBJECTREQUEST']._serialized_end=570
+  _globals['_OBJECTCHUNK']._serialized_start=572
+  _globals['_OBJECTCHUNK']._serialized_end=599
+  _globals['_GETPARTSIZESREQUEST']._serialized_start=601
+  _globals['_GETPARTSIZESREQUEST']._serialized_end=665
+  _globals['_GETPARTSIZESREPLY']._serialized_start=667
+  _globals['_GETPARTSIZESREPLY']._serialized_end=701
+  _globals['_OPENUPLOADREQUEST']._serialized_start=703
+  _globals['_OPENUPLOADREQUEST']._serialized_end=773
+  _globals['_OPENUPLOADREPLY']._serialized_start=775
+  _globals['_OPENUPLOADREPLY']._serialized_end=851
+  _globals['_UPLOADEDPART']._serialized_start=853
+  _globals['_UPLOADEDPART']._serialized_end=897
+  _globals['_PUTPARTREQUEST']._serialized_start=899
+  _globals['_PUTPARTREQUEST']._serialized_end=1005
+  _globals['_COMPLETEUPLOADREQUEST']._serialized_start=1007
+  _globals['_COMPLETEUPLOADREQUEST']._serialized_end=1118
+  _globals['_BULK']._serialized_start=1121
+  _globals['_BULK']._serialized_end=1752
 # @@protoc_insertion_point(module_scope)

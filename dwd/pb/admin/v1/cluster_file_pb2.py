@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x64wd/admin/v1/cluster_file.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\",\n\x18\x45xportClusterFileRequest\x12\x10\n\x08sections\x18\x01 \x03(\t\"T\n\x16\x45xportClusterFileReply\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\t\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x1a\n\x12\x63ompressed_content\x18\x03 \x01(\x0c\"\x8d\x01\n\x12\x43lusterFileRequest\x12\x14\n\x07\x63ontent\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\r\n\x05prune\x18\x02 \x01(\x08\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x11\n\tplan_hash\x18\x04 \x01(\t\x12\x1f\n\x12\x63ompressed_content\x18\x05 \x01(\x0c\x42\x03\x80\x01\x01\x12\x0f\n\x07\x63ompare\x18\x06 \x01(\x08\"\xff\x01\n\x0f\x43lusterFilePlan\x12\x30\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.ClusterFileChange\x12\x11\n\tunchanged\x18\x02 \x01(\r\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .dwd.admin.v1.ClusterFileProblem\x12\r\n\x05notes\x18\x04 \x03(\t\x12\x0c\n\x04hash\x18\x05 \x01(\t\x12-\n\x04kept\x18\x06 \x03(\x0b\x32\x1f.dwd.admin.v1.ClusterFileChange\x12\x0e\n\x06losses\x18\x07 \x03(\t\x12\x17\n\x0fneeds_recording\x18\x08 \x01(\x08\"\xa9\x02\n\x11\x43lusterFileChange\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0f\n\x07section\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12;\n\x06\x62\x65\x66ore\x18\x04 \x03(\x0b\x32+.dwd.admin.v1.ClusterFileChange.BeforeEntry\x12\x39\n\x05\x61\x66ter\x18\x05 \x03(\x0b\x32*.dwd.admin.v1.ClusterFileChange.AfterEntry\x12\x10\n\x08\x61\x62ridged\x18\x06 \x01(\x08\x1a-\n\x0b\x42\x65\x66oreEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a,\n\nAfterEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"A\n\x12\x43lusterFileProblem\x12\x0c\n\x04path\x18\x01 \x03(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04hint\x18\x03 \x01(\t\"b\n\x17SetBucketSettingRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x14\n\x07\x63ontent\x18\x03 \x01(\tB\x03\x80\x01\x01\x12\x13\n\x0bseen_sha256\x18\x04 \x01(\t\"\x17\n\x15SetBucketSettingReply2\x96\x04\n\x0b\x43lusterFile\x12\x7f\n\x11\x45xportClusterFile\x12&.dwd.admin.v1.ExportClusterFileRequest\x1a$.dwd.admin.v1.ExportClusterFileReply\"\x1c\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/cluster-file\x12x\n\x0fPlanClusterFile\x12 .dwd.admin.v1.ClusterFileRequest\x1a\x1d.dwd.admin.v1.ClusterFilePlan\"$\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/cluster-file:plan:\x01*\x12z\n\x10\x41pplyClusterFile\x12 .dwd.admin.v1.ClusterFileRequest\x1a\x1d.dwd.admin.v1.ClusterFilePlan\"%\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/cluster-file:apply:\x01*\x12\x8f\x01\n\x10SetBucketSetting\x12%.dwd.admin.v1.SetBucketSettingRequest\x1a#.dwd.admin.v1.SetBucketSettingReply\"/\x82\xd3\xe4\x93\x02)\"$/api/v1/buckets/{bucket}/s3-settings:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x64wd/admin/v1/cluster_file.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\",\n\x18\x45xportClusterFileRequest\x12\x10\n\x08sections\x18\x01 \x03(\t\"T\n\x16\x45xportClusterFileReply\x12\x0f\n\x07\x63ontent\x18\x01 \x01(\t\x12\r\n\x05notes\x18\x02 \x03(\t\x12\x1a\n\x12\x63ompressed_content\x18\x03 \x01(\x0c\"\x8d\x01\n\x12\x43lusterFileRequest\x12\x14\n\x07\x63ontent\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\r\n\x05prune\x18\x02 \x01(\x08\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x12\x11\n\tplan_hash\x18\x04 \x01(\t\x12\x1f\n\x12\x63ompressed_content\x18\x05 \x01(\x0c\x42\x03\x80\x01\x01\x12\x0f\n\x07\x63ompare\x18\x06 \x01(\x08\"\xff\x01\n\x0f\x43lusterFilePlan\x12\x30\n\x07\x63hanges\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.ClusterFileChange\x12\x11\n\tunchanged\x18\x02 \x01(\r\x12\x32\n\x08problems\x18\x03 \x03(\x0b\x32 .dwd.admin.v1.ClusterFileProblem\x12\r\n\x05notes\x18\x04 \x03(\t\x12\x0c\n\x04hash\x18\x05 \x01(\t\x12-\n\x04kept\x18\x06 \x03(\x0b\x32\x1f.dwd.admin.v1.ClusterFileChange\x12\x0e\n\x06losses\x18\x07 \x03(\t\x12\x17\n\x0fneeds_recording\x18\x08 \x01(\x08\"\xa9\x02\n\x11\x43lusterFileChange\x12\x0e\n\x06\x61\x63tion\x18\x01 \x01(\t\x12\x0f\n\x07section\x18\x02 \x01(\t\x12\x0c\n\x04name\x18\x03 \x01(\t\x12;\n\x06\x62\x65\x66ore\x18\x04 \x03(\x0b\x32+.dwd.admin.v1.ClusterFileChange.BeforeEntry\x12\x39\n\x05\x61\x66ter\x18\x05 \x03(\x0b\x32*.dwd.admin.v1.ClusterFileChange.AfterEntry\x12\x10\n\x08\x61\x62ridged\x18\x06 \x01(\x08\x1a-\n\x0b\x42\x65\x66oreEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a,\n\nAfterEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"A\n\x12\x43lusterFileProblem\x12\x0c\n\x04path\x18\x01 \x03(\t\x12\x0f\n\x07message\x18\x02 \x01(\t\x12\x0c\n\x04hint\x18\x03 \x01(\t\"b\n\x17SetBucketSettingRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x14\n\x07\x63ontent\x18\x03 \x01(\tB\x03\x80\x01\x01\x12\x13\n\x0bseen_sha256\x18\x04 \x01(\t\"\x17\n\x15SetBucketSettingReply2\xbd\x04\n\x0b\x43lusterFile\x12\x88\x01\n\x11\x45xportClusterFile\x12&.dwd.admin.v1.ExportClusterFileRequest\x1a$.dwd.admin.v1.ExportClusterFileReply\"%\x8a\xb5\x18\x05\n\x01\x01(\x07\x82\xd3\xe4\x93\x02\x16\x12\x14/api/v1/cluster-file\x12\x7f\n\x0fPlanClusterFile\x12 .dwd.admin.v1.ClusterFileRequest\x1a\x1d.dwd.admin.v1.ClusterFilePlan\"+\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/cluster-file:plan:\x01*\x12\x84\x01\n\x10\x41pplyClusterFile\x12 .dwd.admin.v1.ClusterFileRequest\x1a\x1d.dwd.admin.v1.ClusterFilePlan\"/\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x02\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/cluster-file:apply:\x01*\x12\x9a\x01\n\x10SetBucketSetting\x12%.dwd.admin.v1.SetBucketSettingRequest\x1a#.dwd.admin.v1.SetBucketSettingReply\":\x8a\xb5\x18\x07\n\x01\x02(\x06\x30\x02\x82\xd3\xe4\x93\x02)\"$/api/v1/buckets/{bucket}/s3-settings:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -43,33 +44,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SETBUCKETSETTINGREQUEST'].fields_by_name['content']._loaded_options = None
   _globals['_SETBUCKETSETTINGREQUEST'].fields_by_name['content']._serialized_options = b'\200\001\001'
   _globals['_CLUSTERFILE'].methods_by_name['ExportClusterFile']._loaded_options = None
-  _globals['_CLUSTERFILE'].methods_by_name['ExportClusterFile']._serialized_options = b'\202\323\344\223\002\026\022\024/api/v1/cluster-file'
+  _globals['_CLUSTERFILE'].methods_by_name['ExportClusterFile']._serialized_options = b'\212\265\030\005\n\001\001(\007\202\323\344\223\002\026\022\024/api/v1/cluster-file'
   _globals['_CLUSTERFILE'].methods_by_name['PlanClusterFile']._loaded_options = None
-  _globals['_CLUSTERFILE'].methods_by_name['PlanClusterFile']._serialized_options = b'\202\323\344\223\002\036\"\031/api/v1/cluster-file:plan:\001*'
+  _globals['_CLUSTERFILE'].methods_by_name['PlanClusterFile']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\036\"\031/api/v1/cluster-file:plan:\001*'
   _globals['_CLUSTERFILE'].methods_by_name['ApplyClusterFile']._loaded_options = None
-  _globals['_CLUSTERFILE'].methods_by_name['ApplyClusterFile']._serialized_options = b'\202\323\344\223\002\037\"\032/api/v1/cluster-file:apply:\001*'
+  _globals['_CLUSTERFILE'].methods_by_name['ApplyClusterFile']._serialized_options = b'\212\265\030\006\n\002\002\0030\002\202\323\344\223\002\037\"\032/api/v1/cluster-file:apply:\001*'
   _globals['_CLUSTERFILE'].methods_by_name['SetBucketSetting']._loaded_options = None
-  _globals['_CLUSTERFILE'].methods_by_name['SetBucketSetting']._serialized_options = b'\202\323\344\223\002)\"$/api/v1/buckets/{bucket}/s3-settings:\001*'
-  _globals['_EXPORTCLUSTERFILEREQUEST']._serialized_start=79
-  _globals['_EXPORTCLUSTERFILEREQUEST']._serialized_end=123
-  _globals['_EXPORTCLUSTERFILEREPLY']._serialized_start=125
-  _globals['_EXPORTCLUSTERFILEREPLY']._serialized_end=209
-  _globals['_CLUSTERFILEREQUEST']._serialized_start=212
-  _globals['_CLUSTERFILEREQUEST']._serialized_end=353
-  _globals['_CLUSTERFILEPLAN']._serialized_start=356
-  _globals['_CLUSTERFILEPLAN']._serialized_end=611
-  _globals['_CLUSTERFILECHANGE']._serialized_start=614
-  _globals['_CLUSTERFILECHANGE']._serialized_end=911
-  _globals['_CLUSTERFILECHANGE_BEFOREENTRY']._serialized_start=820
-  _globals['_CLUSTERFILECHANGE_BEFOREENTRY']._serialized_end=865
-  _globals['_CLUSTERFILECHANGE_AFTERENTRY']._serialized_start=867
-  _globals['_CLUSTERFILECHANGE_AFTERENTRY']._serialized_end=911
-  _globals['_CLUSTERFILEPROBLEM']._serialized_start=913
-  _globals['_CLUSTERFILEPROBLEM']._serialized_end=978
-  _globals['_SETBUCKETSETTINGREQUEST']._serialized_start=980
-  _globals['_SETBUCKETSETTINGREQUEST']._serialized_end=1078
-  _globals['_SETBUCKETSETTINGREPLY']._serialized_start=1080
-  _globals['_SETBUCKETSETTINGREPLY']._serialized_end=1103
-  _globals['_CLUSTERFILE']._serialized_start=1106
-  _globals['_CLUSTERFILE']._serialized_end=1640
+  _globals['_CLUSTERFILE'].methods_by_name['SetBucketSetting']._serialized_options = b'\212\265\030\007\n\001\002(\0060\002\202\323\344\223\002)\"$/api/v1/buckets/{bucket}/s3-settings:\001*'
+  _globals['_EXPORTCLUSTERFILEREQUEST']._serialized_start=107
+  _globals['_EXPORTCLUSTERFILEREQUEST']._serialized_end=151
+  _globals['_EXPORTCLUSTERFILEREPLY']._serialized_start=153
+  _globals['_EXPORTCLUSTERFILEREPLY']._serialized_end=237
+  _globals['_CLUSTERFILEREQUEST']._serialized_start=240
+  _globals['_CLUSTERFILEREQUEST']._serialized_end=381
+  _globals['_CLUSTERFILEPLAN']._serialized_start=384
+  _globals['_CLUSTERFILEPLAN']._serialized_end=639
+  _globals['_CLUSTERFILECHANGE']._serialized_start=642
+  _globals['_CLUSTERFILECHANGE']._serialized_end=939
+  _globals['_CLUSTERFILECHANGE_BEFOREENTRY']._serialized_start=848
+  _globals['_CLUSTERFILECHANGE_BEFOREENTRY']._serialized_end=893
+  _globals['_CLUSTERFILECHANGE_AFTERENTRY']._serialized_start=895
+  _globals['_CLUSTERFILECHANGE_AFTERENTRY']._serialized_end=939
+  _globals['_CLUSTERFILEPROBLEM']._serialized_start=941
+  _globals['_CLUSTERFILEPROBLEM']._serialized_end=1006
+  _globals['_SETBUCKETSETTINGREQUEST']._serialized_start=1008
+  _globals['_SETBUCKETSETTINGREQUEST']._serialized_end=1106
+  _globals['_SETBUCKETSETTINGREPLY']._serialized_start=1108
+  _globals['_SETBUCKETSETTINGREPLY']._serialized_end=1131
+  _globals['_CLUSTERFILE']._serialized_start=1134
+  _globals['_CLUSTERFILE']._serialized_end=1707
 # @@protoc_insertion_point(module_scope)

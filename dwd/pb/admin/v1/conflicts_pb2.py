@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import admin_pb2 as dwd_dot_admin_dot_v1_dot_admin__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/conflicts.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1cgoogle/api/annotations.proto\"\x17\n\x15\x43ountConflictsRequest\"R\n\x11\x43onflictsOfBucket\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04open\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x10\n\x08strategy\x18\x04 \x01(\t\"G\n\x13\x43ountConflictsReply\x12\x30\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.ConflictsOfBucket\"\x88\x02\n\x0c\x43onflictSide\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x17\n\x0fwritten_unix_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x05 \x01(\t\x12\x10\n\x08\x63hecksum\x18\x06 \x01(\t\x12:\n\x08metadata\x18\x07 \x03(\x0b\x32(.dwd.admin.v1.ConflictSide.MetadataEntry\x12\x0f\n\x07preview\x18\x08 \x01(\x0c\x12\x12\n\nno_preview\x18\t \x01(\t\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xdd\x01\n\x0c\x43onflictInfo\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04seen\x18\x03 \x01(\t\x12+\n\x07\x63urrent\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.ConflictSide\x12)\n\x05loser\x18\x05 \x01(\x0b\x32\x1a.dwd.admin.v1.ConflictSide\x12\x11\n\tdiffering\x18\x06 \x03(\t\x12\x0f\n\x07outlook\x18\x07 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x08 \x01(\x03\x12\x11\n\tovertaken\x18\t \x01(\x08\"U\n\x14ListConflictsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"W\n\x12ListConflictsReply\x12-\n\tconflicts\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.ConflictInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\">\n\x13ShowConflictRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"R\n\x16GetConflictSideRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x08\"{\n\x16ResolveConflictRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0c\n\x04seen\x18\x04 \x01(\t\x12\x0c\n\x04keep\x18\x05 \x01(\t\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x0c\n\x04hook\x18\x07 \x01(\t\"\x9d\x01\n\x0f\x43onflictOutcome\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04kept\x18\x03 \x01(\t\x12\x0f\n\x07new_key\x18\x04 \x01(\t\x12\x0b\n\x03who\x18\x05 \x01(\t\x12\x17\n\x0f\x64\x65\x63ided_unix_ms\x18\x06 \x01(\x03\x12\x14\n\x0closer_region\x18\x07 \x01(\t\x12\x16\n\x0e\x63urrent_region\x18\x08 \x01(\t\".\n\x1cListConflictDecisionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"N\n\x1aListConflictDecisionsReply\x12\x30\n\tdecisions\x18\x01 \x03(\x0b\x32\x1d.dwd.admin.v1.ConflictOutcome\",\n\x1aGetConflictStrategyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"_\n\x1aSetConflictStrategyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08strategy\x18\x02 \x01(\t\x12\x0c\n\x04hook\x18\x03 \x01(\t\x12\x11\n\tkeep_days\x18\x04 \x01(\r\"f\n\x10\x43onflictStrategy\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08strategy\x18\x02 \x01(\t\x12\x0c\n\x04hook\x18\x03 \x01(\t\x12\x11\n\tkeep_days\x18\x04 \x01(\r\x12\x0f\n\x07\x61rbiter\x18\x05 \x01(\t2\x96\x08\n\tConflicts\x12s\n\x0e\x43ountConflicts\x12#.dwd.admin.v1.CountConflictsRequest\x1a!.dwd.admin.v1.CountConflictsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/conflicts\x12y\n\rListConflicts\x12\".dwd.admin.v1.ListConflictsRequest\x1a .dwd.admin.v1.ListConflictsReply\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/conflicts/{bucket}\x12w\n\x0cShowConflict\x12!.dwd.admin.v1.ShowConflictRequest\x1a\x1a.dwd.admin.v1.ConflictInfo\"(\x82\xd3\xe4\x93\x02\"\x12 /api/v1/conflicts/{bucket}/sides\x12W\n\x0fGetConflictSide\x12$.dwd.admin.v1.GetConflictSideRequest\x1a\x1c.dwd.admin.v1.GetObjectReply0\x01\x12\x87\x01\n\x0fResolveConflict\x12$.dwd.admin.v1.ResolveConflictRequest\x1a\x1d.dwd.admin.v1.ConflictOutcome\"/\x82\xd3\xe4\x93\x02)\"$/api/v1/conflicts/{bucket}/decisions:\x01*\x12\x9b\x01\n\x15ListConflictDecisions\x12*.dwd.admin.v1.ListConflictDecisionsRequest\x1a(.dwd.admin.v1.ListConflictDecisionsReply\",\x82\xd3\xe4\x93\x02&\x12$/api/v1/conflicts/{bucket}/decisions\x12\x8c\x01\n\x13GetConflictStrategy\x12(.dwd.admin.v1.GetConflictStrategyRequest\x1a\x1e.dwd.admin.v1.ConflictStrategy\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/conflicts/{bucket}/strategy\x12\x8f\x01\n\x13SetConflictStrategy\x12(.dwd.admin.v1.SetConflictStrategyRequest\x1a\x1e.dwd.admin.v1.ConflictStrategy\".\x82\xd3\xe4\x93\x02(2#/api/v1/conflicts/{bucket}/strategy:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/conflicts.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x17\n\x15\x43ountConflictsRequest\"R\n\x11\x43onflictsOfBucket\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04open\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x10\n\x08strategy\x18\x04 \x01(\t\"G\n\x13\x43ountConflictsReply\x12\x30\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1f.dwd.admin.v1.ConflictsOfBucket\"\x88\x02\n\x0c\x43onflictSide\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x17\n\x0fwritten_unix_ms\x18\x02 \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x03 \x01(\x08\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x05 \x01(\t\x12\x10\n\x08\x63hecksum\x18\x06 \x01(\t\x12:\n\x08metadata\x18\x07 \x03(\x0b\x32(.dwd.admin.v1.ConflictSide.MetadataEntry\x12\x0f\n\x07preview\x18\x08 \x01(\x0c\x12\x12\n\nno_preview\x18\t \x01(\t\x1a/\n\rMetadataEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xdd\x01\n\x0c\x43onflictInfo\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04seen\x18\x03 \x01(\t\x12+\n\x07\x63urrent\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.ConflictSide\x12)\n\x05loser\x18\x05 \x01(\x0b\x32\x1a.dwd.admin.v1.ConflictSide\x12\x11\n\tdiffering\x18\x06 \x03(\t\x12\x0f\n\x07outlook\x18\x07 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x08 \x01(\x03\x12\x11\n\tovertaken\x18\t \x01(\x08\"U\n\x14ListConflictsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"W\n\x12ListConflictsReply\x12-\n\tconflicts\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.ConflictInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\">\n\x13ShowConflictRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\"R\n\x16GetConflictSideRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0f\n\x07\x63urrent\x18\x04 \x01(\x08\"{\n\x16ResolveConflictRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\n\n\x02id\x18\x03 \x01(\t\x12\x0c\n\x04seen\x18\x04 \x01(\t\x12\x0c\n\x04keep\x18\x05 \x01(\t\x12\x0e\n\x06suffix\x18\x06 \x01(\t\x12\x0c\n\x04hook\x18\x07 \x01(\t\"\x9d\x01\n\x0f\x43onflictOutcome\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04kept\x18\x03 \x01(\t\x12\x0f\n\x07new_key\x18\x04 \x01(\t\x12\x0b\n\x03who\x18\x05 \x01(\t\x12\x17\n\x0f\x64\x65\x63ided_unix_ms\x18\x06 \x01(\x03\x12\x14\n\x0closer_region\x18\x07 \x01(\t\x12\x16\n\x0e\x63urrent_region\x18\x08 \x01(\t\".\n\x1cListConflictDecisionsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"N\n\x1aListConflictDecisionsReply\x12\x30\n\tdecisions\x18\x01 \x03(\x0b\x32\x1d.dwd.admin.v1.ConflictOutcome\",\n\x1aGetConflictStrategyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"_\n\x1aSetConflictStrategyRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08strategy\x18\x02 \x01(\t\x12\x0c\n\x04hook\x18\x03 \x01(\t\x12\x11\n\tkeep_days\x18\x04 \x01(\r\"f\n\x10\x43onflictStrategy\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08strategy\x18\x02 \x01(\t\x12\x0c\n\x04hook\x18\x03 \x01(\t\x12\x11\n\tkeep_days\x18\x04 \x01(\r\x12\x0f\n\x07\x61rbiter\x18\x05 \x01(\t2\xe6\x08\n\tConflicts\x12z\n\x0e\x43ountConflicts\x12#.dwd.admin.v1.CountConflictsRequest\x1a!.dwd.admin.v1.CountConflictsReply\" \x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/conflicts\x12\x82\x01\n\rListConflicts\x12\".dwd.admin.v1.ListConflictsRequest\x1a .dwd.admin.v1.ListConflictsReply\"+\x8a\xb5\x18\x05\n\x01\x01(\x02\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/conflicts/{bucket}\x12\x80\x01\n\x0cShowConflict\x12!.dwd.admin.v1.ShowConflictRequest\x1a\x1a.dwd.admin.v1.ConflictInfo\"1\x8a\xb5\x18\x05\n\x01\x01(\x03\x82\xd3\xe4\x93\x02\"\x12 /api/v1/conflicts/{bucket}/sides\x12\x64\n\x0fGetConflictSide\x12$.dwd.admin.v1.GetConflictSideRequest\x1a\x1c.dwd.admin.v1.GetObjectReply\"\x0b\x8a\xb5\x18\x07\n\x03\x02\x03\x04(\x03\x30\x01\x12\x93\x01\n\x0fResolveConflict\x12$.dwd.admin.v1.ResolveConflictRequest\x1a\x1d.dwd.admin.v1.ConflictOutcome\";\x8a\xb5\x18\x08\n\x02\x02\x03(\x04\x30\x01\x82\xd3\xe4\x93\x02)\"$/api/v1/conflicts/{bucket}/decisions:\x01*\x12\xa4\x01\n\x15ListConflictDecisions\x12*.dwd.admin.v1.ListConflictDecisionsRequest\x1a(.dwd.admin.v1.ListConflictDecisionsReply\"5\x8a\xb5\x18\x05\n\x01\x01(\x02\x82\xd3\xe4\x93\x02&\x12$/api/v1/conflicts/{bucket}/decisions\x12\x93\x01\n\x13GetConflictStrategy\x12(.dwd.admin.v1.GetConflictStrategyRequest\x1a\x1e.dwd.admin.v1.ConflictStrategy\"2\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02%\x12#/api/v1/conflicts/{bucket}/strategy\x12\x9b\x01\n\x13SetConflictStrategy\x12(.dwd.admin.v1.SetConflictStrategyRequest\x1a\x1e.dwd.admin.v1.ConflictStrategy\":\x8a\xb5\x18\x08\n\x02\x02\x03(\x06\x30\x01\x82\xd3\xe4\x93\x02(2#/api/v1/conflicts/{bucket}/strategy:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,53 +37,55 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_CONFLICTSIDE_METADATAENTRY']._loaded_options = None
   _globals['_CONFLICTSIDE_METADATAENTRY']._serialized_options = b'8\001'
   _globals['_CONFLICTS'].methods_by_name['CountConflicts']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['CountConflicts']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/conflicts'
+  _globals['_CONFLICTS'].methods_by_name['CountConflicts']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\023\022\021/api/v1/conflicts'
   _globals['_CONFLICTS'].methods_by_name['ListConflicts']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['ListConflicts']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/conflicts/{bucket}'
+  _globals['_CONFLICTS'].methods_by_name['ListConflicts']._serialized_options = b'\212\265\030\005\n\001\001(\002\202\323\344\223\002\034\022\032/api/v1/conflicts/{bucket}'
   _globals['_CONFLICTS'].methods_by_name['ShowConflict']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['ShowConflict']._serialized_options = b'\202\323\344\223\002\"\022 /api/v1/conflicts/{bucket}/sides'
+  _globals['_CONFLICTS'].methods_by_name['ShowConflict']._serialized_options = b'\212\265\030\005\n\001\001(\003\202\323\344\223\002\"\022 /api/v1/conflicts/{bucket}/sides'
+  _globals['_CONFLICTS'].methods_by_name['GetConflictSide']._loaded_options = None
+  _globals['_CONFLICTS'].methods_by_name['GetConflictSide']._serialized_options = b'\212\265\030\007\n\003\002\003\004(\003'
   _globals['_CONFLICTS'].methods_by_name['ResolveConflict']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['ResolveConflict']._serialized_options = b'\202\323\344\223\002)\"$/api/v1/conflicts/{bucket}/decisions:\001*'
+  _globals['_CONFLICTS'].methods_by_name['ResolveConflict']._serialized_options = b'\212\265\030\010\n\002\002\003(\0040\001\202\323\344\223\002)\"$/api/v1/conflicts/{bucket}/decisions:\001*'
   _globals['_CONFLICTS'].methods_by_name['ListConflictDecisions']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['ListConflictDecisions']._serialized_options = b'\202\323\344\223\002&\022$/api/v1/conflicts/{bucket}/decisions'
+  _globals['_CONFLICTS'].methods_by_name['ListConflictDecisions']._serialized_options = b'\212\265\030\005\n\001\001(\002\202\323\344\223\002&\022$/api/v1/conflicts/{bucket}/decisions'
   _globals['_CONFLICTS'].methods_by_name['GetConflictStrategy']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['GetConflictStrategy']._serialized_options = b'\202\323\344\223\002%\022#/api/v1/conflicts/{bucket}/strategy'
+  _globals['_CONFLICTS'].methods_by_name['GetConflictStrategy']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002%\022#/api/v1/conflicts/{bucket}/strategy'
   _globals['_CONFLICTS'].methods_by_name['SetConflictStrategy']._loaded_options = None
-  _globals['_CONFLICTS'].methods_by_name['SetConflictStrategy']._serialized_options = b'\202\323\344\223\002(2#/api/v1/conflicts/{bucket}/strategy:\001*'
-  _globals['_COUNTCONFLICTSREQUEST']._serialized_start=102
-  _globals['_COUNTCONFLICTSREQUEST']._serialized_end=125
-  _globals['_CONFLICTSOFBUCKET']._serialized_start=127
-  _globals['_CONFLICTSOFBUCKET']._serialized_end=209
-  _globals['_COUNTCONFLICTSREPLY']._serialized_start=211
-  _globals['_COUNTCONFLICTSREPLY']._serialized_end=282
-  _globals['_CONFLICTSIDE']._serialized_start=285
-  _globals['_CONFLICTSIDE']._serialized_end=549
-  _globals['_CONFLICTSIDE_METADATAENTRY']._serialized_start=502
-  _globals['_CONFLICTSIDE_METADATAENTRY']._serialized_end=549
-  _globals['_CONFLICTINFO']._serialized_start=552
-  _globals['_CONFLICTINFO']._serialized_end=773
-  _globals['_LISTCONFLICTSREQUEST']._serialized_start=775
-  _globals['_LISTCONFLICTSREQUEST']._serialized_end=860
-  _globals['_LISTCONFLICTSREPLY']._serialized_start=862
-  _globals['_LISTCONFLICTSREPLY']._serialized_end=949
-  _globals['_SHOWCONFLICTREQUEST']._serialized_start=951
-  _globals['_SHOWCONFLICTREQUEST']._serialized_end=1013
-  _globals['_GETCONFLICTSIDEREQUEST']._serialized_start=1015
-  _globals['_GETCONFLICTSIDEREQUEST']._serialized_end=1097
-  _globals['_RESOLVECONFLICTREQUEST']._serialized_start=1099
-  _globals['_RESOLVECONFLICTREQUEST']._serialized_end=1222
-  _globals['_CONFLICTOUTCOME']._serialized_start=1225
-  _globals['_CONFLICTOUTCOME']._serialized_end=1382
-  _globals['_LISTCONFLICTDECISIONSREQUEST']._serialized_start=1384
-  _globals['_LISTCONFLICTDECISIONSREQUEST']._serialized_end=1430
-  _globals['_LISTCONFLICTDECISIONSREPLY']._serialized_start=1432
-  _globals['_LISTCONFLICTDECISIONSREPLY']._serialized_end=1510
-  _globals['_GETCONFLICTSTRATEGYREQUEST']._serialized_start=1512
-  _globals['_GETCONFLICTSTRATEGYREQUEST']._serialized_end=1556
-  _globals['_SETCONFLICTSTRATEGYREQUEST']._serialized_start=1558
-  _globals['_SETCONFLICTSTRATEGYREQUEST']._serialized_end=1653
-  _globals['_CONFLICTSTRATEGY']._serialized_start=1655
-  _globals['_CONFLICTSTRATEGY']._serialized_end=1757
-  _globals['_CONFLICTS']._serialized_start=1760
-  _globals['_CONFLICTS']._serialized_end=2806
+  _globals['_CONFLICTS'].methods_by_name['SetConflictStrategy']._serialized_options = b'\212\265\030\010\n\002\002\003(\0060\001\202\323\344\223\002(2#/api/v1/conflicts/{bucket}/strategy:\001*'
+  _globals['_COUNTCONFLICTSREQUEST']._serialized_start=130
+  _globals['_COUNTCONFLICTSREQUEST']._serialized_end=153
+  _globals['_CONFLICTSOFBUCKET']._serialized_start=155
+  _globals['_CONFLICTSOFBUCKET']._serialized_end=237
+  _globals['_COUNTCONFLICTSREPLY']._serialized_start=239
+  _globals['_COUNTCONFLICTSREPLY']._serialized_end=310
+  _globals['_CONFLICTSIDE']._serialized_start=313
+  _globals['_CONFLICTSIDE']._serialized_end=577
+  _globals['_CONFLICTSIDE_METADATAENTRY']._serialized_start=530
+  _globals['_CONFLICTSIDE_METADATAENTRY']._serialized_end=577
+  _globals['_CONFLICTINFO']._serialized_start=580
+  _globals['_CONFLICTINFO']._serialized_end=801
+  _globals['_LISTCONFLICTSREQUEST']._serialized_start=803
+  _globals['_LISTCONFLICTSREQUEST']._serialized_end=888
+  _globals['_LISTCONFLICTSREPLY']._serialized_start=890
+  _globals['_LISTCONFLICTSREPLY']._serialized_end=977
+  _globals['_SHOWCONFLICTREQUEST']._serialized_start=979
+  _globals['_SHOWCONFLICTREQUEST']._serialized_end=1041
+  _globals['_GETCONFLICTSIDEREQUEST']._serialized_start=1043
+  _globals['_GETCONFLICTSIDEREQUEST']._serialized_end=1125
+  _globals['_RESOLVECONFLICTREQUEST']._serialized_start=1127
+  _globals['_RESOLVECONFLICTREQUEST']._serialized_end=1250
+  _globals['_CONFLICTOUTCOME']._serialized_start=1253
+  _globals['_CONFLICTOUTCOME']._serialized_end=1410
+  _globals['_LISTCONFLICTDECISIONSREQUEST']._serialized_start=1412
+  _globals['_LISTCONFLICTDECISIONSREQUEST']._serialized_end=1458
+  _globals['_LISTCONFLICTDECISIONSREPLY']._serialized_start=1460
+  _globals['_LISTCONFLICTDECISIONSREPLY']._serialized_end=1538
+  _globals['_GETCONFLICTSTRATEGYREQUEST']._serialized_start=1540
+  _globals['_GETCONFLICTSTRATEGYREQUEST']._serialized_end=1584
+  _globals['_SETCONFLICTSTRATEGYREQUEST']._serialized_start=1586
+  _globals['_SETCONFLICTSTRATEGYREQUEST']._serialized_end=1681
+  _globals['_CONFLICTSTRATEGY']._serialized_start=1683
+  _globals['_CONFLICTSTRATEGY']._serialized_end=1785
+  _globals['_CONFLICTS']._serialized_start=1788
+  _globals['_CONFLICTS']._serialized_end=2914
 # @@protoc_insertion_point(module_scope)

@@ -22,19 +22,22 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/console.proto\x12\x0c\x64wd.admin.v1\"\x13\n\x11\x43reateLinkRequest\"I\n\nSignInLink\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\r\x12\x0c\n\x04role\x18\x04 \x01(\t2R\n\x07\x43onsole\x12G\n\nCreateLink\x12\x1f.dwd.admin.v1.CreateLinkRequest\x1a\x18.dwd.admin.v1.SignInLinkb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/console.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\"\x13\n\x11\x43reateLinkRequest\"I\n\nSignInLink\x12\x0e\n\x06origin\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\r\x12\x0c\n\x04role\x18\x04 \x01(\t2a\n\x07\x43onsole\x12V\n\nCreateLink\x12\x1f.dwd.admin.v1.CreateLinkRequest\x1a\x18.dwd.admin.v1.SignInLink\"\r\x8a\xb5\x18\t\n\x01\x01 \x01(\x08\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.console_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_CREATELINKREQUEST']._serialized_start=44
-  _globals['_CREATELINKREQUEST']._serialized_end=63
-  _globals['_SIGNINLINK']._serialized_start=65
-  _globals['_SIGNINLINK']._serialized_end=138
-  _globals['_CONSOLE']._serialized_start=140
-  _globals['_CONSOLE']._serialized_end=222
+  _globals['_CONSOLE'].methods_by_name['CreateLink']._loaded_options = None
+  _globals['_CONSOLE'].methods_by_name['CreateLink']._serialized_options = b'\212\265\030\t\n\001\001 \001(\0100\001'
+  _globals['_CREATELINKREQUEST']._serialized_start=72
+  _globals['_CREATELINKREQUEST']._serialized_end=91
+  _globals['_SIGNINLINK']._serialized_start=93
+  _globals['_SIGNINLINK']._serialized_end=166
+  _globals['_CONSOLE']._serialized_start=168
+  _globals['_CONSOLE']._serialized_end=265
 # @@protoc_insertion_point(module_scope)

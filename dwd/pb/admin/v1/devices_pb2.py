@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/devices.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"C\n\x10\x41\x64\x64\x44\x65viceRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08replaces\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"A\n\x0e\x41\x64\x64\x44\x65viceReply\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\t\x12\x11\n\tneighbors\x18\x03 \x03(\t\"#\n\x12ListDevicesRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"\xad\x01\n\x10ListDevicesReply\x12%\n\x07\x64\x65vices\x18\x01 \x03(\x0b\x32\x14.dwd.admin.v1.Device\x12\x19\n\x11scrub_period_days\x18\x02 \x01(\x01\x12(\n\x07\x61voided\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Avoidance\x12-\n\x06unused\x18\x04 \x03(\x0b\x32\x1d.dwd.admin.v1.UnusedDirectory\"B\n\x0fUnusedDirectory\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"Q\n\tAvoidance\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\x12\x0f\n\x07\x62reaker\x18\x03 \x01(\t\x12\x10\n\x08sluggish\x18\x04 \x01(\x08\"\xa4\x03\n\x06\x44\x65vice\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0e\n\x06weight\x18\x06 \x01(\x03\x12\x0c\n\x04zone\x18\x07 \x01(\t\x12\x0c\n\x04rack\x18\x08 \x01(\t\x12\x12\n\nused_bytes\x18\t \x01(\x04\x12\x12\n\nfree_bytes\x18\n \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x0b \x01(\x04\x12\x15\n\rreserve_bytes\x18\x0c \x01(\x04\x12\x11\n\tfragments\x18\r \x01(\x04\x12\x0e\n\x06\x65rrors\x18\x0e \x01(\x04\x12\x0e\n\x06reason\x18\x0f \x01(\t\x12\x10\n\x08\x64raining\x18\x10 \x01(\x08\x12\x10\n\x08\x61nswered\x18\x11 \x01(\x08\x12\"\n\x05scrub\x18\x12 \x01(\x0b\x32\x13.dwd.admin.v1.Scrub\x12(\n\x07\x61voided\x18\x13 \x03(\x0b\x32\x17.dwd.admin.v1.Avoidance\x12\x1a\n\x12\x66ull_since_unix_ms\x18( \x01(\x03\x12\x0f\n\x07missing\x18) \x01(\x08\"\x84\x03\n\x05Scrub\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07running\x18\x02 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x03 \x01(\x03\x12\x12\n\ndone_bytes\x18\x04 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x05 \x01(\x04\x12\x11\n\tfragments\x18\x06 \x01(\x04\x12\r\n\x05\x66ound\x18\x07 \x01(\x04\x12\r\n\x05order\x18\x08 \x01(\t\x12\x12\n\nfull_speed\x18\t \x01(\x08\x12\x18\n\x10\x62ytes_per_second\x18\n \x01(\x01\x12\x14\n\x0c\x65nds_unix_ms\x18\x0b \x01(\x03\x12\x1a\n\x12last_ended_unix_ms\x18\x0c \x01(\x03\x12\x12\n\nlast_bytes\x18\r \x01(\x04\x12\x16\n\x0elast_fragments\x18\x0e \x01(\x04\x12\x12\n\nlast_found\x18\x0f \x01(\x04\x12\x12\n\nlast_order\x18\x10 \x01(\t\x12\x13\n\x0bperiod_days\x18\x11 \x01(\x01\x12\x10\n\x08rotating\x18\x12 \x01(\x08\x12\x0e\n\x06window\x18\x13 \x01(\t\"%\n\x15SetScrubPeriodRequest\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\x01\"#\n\x13SetScrubPeriodReply\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\x01\"W\n\x11OrderScrubRequest\x12\r\n\x05order\x18\x01 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x03(\t\x12\x12\n\nfull_speed\x18\x03 \x01(\x08\x12\x0e\n\x06\x63\x61ncel\x18\x04 \x01(\x08\x32\x88\x03\n\x07\x44\x65vices\x12h\n\x0bListDevices\x12 .dwd.admin.v1.ListDevicesRequest\x1a\x1e.dwd.admin.v1.ListDevicesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/devices\x12y\n\x0eSetScrubPeriod\x12#.dwd.admin.v1.SetScrubPeriodRequest\x1a!.dwd.admin.v1.SetScrubPeriodReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/scrub-period:\x01*\x12M\n\nOrderScrub\x12\x1f.dwd.admin.v1.OrderScrubRequest\x1a\x1e.dwd.admin.v1.ListDevicesReply\x12I\n\tAddDevice\x12\x1e.dwd.admin.v1.AddDeviceRequest\x1a\x1c.dwd.admin.v1.AddDeviceReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/devices.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"C\n\x10\x41\x64\x64\x44\x65viceRequest\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x10\n\x08replaces\x18\x02 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x03 \x01(\x08\"A\n\x0e\x41\x64\x64\x44\x65viceReply\x12\x0c\n\x04path\x18\x01 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x02 \x01(\t\x12\x11\n\tneighbors\x18\x03 \x03(\t\"#\n\x12ListDevicesRequest\x12\r\n\x05local\x18\x01 \x01(\x08\"\xad\x01\n\x10ListDevicesReply\x12%\n\x07\x64\x65vices\x18\x01 \x03(\x0b\x32\x14.dwd.admin.v1.Device\x12\x19\n\x11scrub_period_days\x18\x02 \x01(\x01\x12(\n\x07\x61voided\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Avoidance\x12-\n\x06unused\x18\x04 \x03(\x0b\x32\x1d.dwd.admin.v1.UnusedDirectory\"B\n\x0fUnusedDirectory\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x0c\n\x04path\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"Q\n\tAvoidance\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x11\n\tnode_name\x18\x02 \x01(\t\x12\x0f\n\x07\x62reaker\x18\x03 \x01(\t\x12\x10\n\x08sluggish\x18\x04 \x01(\x08\"\xa4\x03\n\x06\x44\x65vice\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04path\x18\x04 \x01(\t\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0e\n\x06weight\x18\x06 \x01(\x03\x12\x0c\n\x04zone\x18\x07 \x01(\t\x12\x0c\n\x04rack\x18\x08 \x01(\t\x12\x12\n\nused_bytes\x18\t \x01(\x04\x12\x12\n\nfree_bytes\x18\n \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x0b \x01(\x04\x12\x15\n\rreserve_bytes\x18\x0c \x01(\x04\x12\x11\n\tfragments\x18\r \x01(\x04\x12\x0e\n\x06\x65rrors\x18\x0e \x01(\x04\x12\x0e\n\x06reason\x18\x0f \x01(\t\x12\x10\n\x08\x64raining\x18\x10 \x01(\x08\x12\x10\n\x08\x61nswered\x18\x11 \x01(\x08\x12\"\n\x05scrub\x18\x12 \x01(\x0b\x32\x13.dwd.admin.v1.Scrub\x12(\n\x07\x61voided\x18\x13 \x03(\x0b\x32\x17.dwd.admin.v1.Avoidance\x12\x1a\n\x12\x66ull_since_unix_ms\x18( \x01(\x03\x12\x0f\n\x07missing\x18) \x01(\x08\"\x84\x03\n\x05Scrub\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0f\n\x07running\x18\x02 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x03 \x01(\x03\x12\x12\n\ndone_bytes\x18\x04 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x05 \x01(\x04\x12\x11\n\tfragments\x18\x06 \x01(\x04\x12\r\n\x05\x66ound\x18\x07 \x01(\x04\x12\r\n\x05order\x18\x08 \x01(\t\x12\x12\n\nfull_speed\x18\t \x01(\x08\x12\x18\n\x10\x62ytes_per_second\x18\n \x01(\x01\x12\x14\n\x0c\x65nds_unix_ms\x18\x0b \x01(\x03\x12\x1a\n\x12last_ended_unix_ms\x18\x0c \x01(\x03\x12\x12\n\nlast_bytes\x18\r \x01(\x04\x12\x16\n\x0elast_fragments\x18\x0e \x01(\x04\x12\x12\n\nlast_found\x18\x0f \x01(\x04\x12\x12\n\nlast_order\x18\x10 \x01(\t\x12\x13\n\x0bperiod_days\x18\x11 \x01(\x01\x12\x10\n\x08rotating\x18\x12 \x01(\x08\x12\x0e\n\x06window\x18\x13 \x01(\t\"%\n\x15SetScrubPeriodRequest\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\x01\"#\n\x13SetScrubPeriodReply\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\x01\"W\n\x11OrderScrubRequest\x12\r\n\x05order\x18\x01 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x02 \x03(\t\x12\x12\n\nfull_speed\x18\x03 \x01(\x08\x12\x0e\n\x06\x63\x61ncel\x18\x04 \x01(\x08\x32\xae\x03\n\x07\x44\x65vices\x12s\n\x0bListDevices\x12 .dwd.admin.v1.ListDevicesRequest\x1a\x1e.dwd.admin.v1.ListDevicesReply\"\"\x8a\xb5\x18\x07\n\x01\x01\x10\x01 \x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/devices\x12\x83\x01\n\x0eSetScrubPeriod\x12#.dwd.admin.v1.SetScrubPeriodRequest\x1a!.dwd.admin.v1.SetScrubPeriodReply\")\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x02\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/scrub-period:\x01*\x12U\n\nOrderScrub\x12\x1f.dwd.admin.v1.OrderScrubRequest\x1a\x1e.dwd.admin.v1.ListDevicesReply\"\x06\x8a\xb5\x18\x02\x10\x01\x12Q\n\tAddDevice\x12\x1e.dwd.admin.v1.AddDeviceRequest\x1a\x1c.dwd.admin.v1.AddDeviceReply\"\x06\x8a\xb5\x18\x02\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,31 +34,35 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.devices_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_DEVICES'].methods_by_name['ListDevices']._loaded_options = None
-  _globals['_DEVICES'].methods_by_name['ListDevices']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/devices'
+  _globals['_DEVICES'].methods_by_name['ListDevices']._serialized_options = b'\212\265\030\007\n\001\001\020\001 \001\202\323\344\223\002\021\022\017/api/v1/devices'
   _globals['_DEVICES'].methods_by_name['SetScrubPeriod']._loaded_options = None
-  _globals['_DEVICES'].methods_by_name['SetScrubPeriod']._serialized_options = b'\202\323\344\223\002\031\032\024/api/v1/scrub-period:\001*'
-  _globals['_ADDDEVICEREQUEST']._serialized_start=74
-  _globals['_ADDDEVICEREQUEST']._serialized_end=141
-  _globals['_ADDDEVICEREPLY']._serialized_start=143
-  _globals['_ADDDEVICEREPLY']._serialized_end=208
-  _globals['_LISTDEVICESREQUEST']._serialized_start=210
-  _globals['_LISTDEVICESREQUEST']._serialized_end=245
-  _globals['_LISTDEVICESREPLY']._serialized_start=248
-  _globals['_LISTDEVICESREPLY']._serialized_end=421
-  _globals['_UNUSEDDIRECTORY']._serialized_start=423
-  _globals['_UNUSEDDIRECTORY']._serialized_end=489
-  _globals['_AVOIDANCE']._serialized_start=491
-  _globals['_AVOIDANCE']._serialized_end=572
-  _globals['_DEVICE']._serialized_start=575
-  _globals['_DEVICE']._serialized_end=995
-  _globals['_SCRUB']._serialized_start=998
-  _globals['_SCRUB']._serialized_end=1386
-  _globals['_SETSCRUBPERIODREQUEST']._serialized_start=1388
-  _globals['_SETSCRUBPERIODREQUEST']._serialized_end=1425
-  _globals['_SETSCRUBPERIODREPLY']._serialized_start=1427
-  _globals['_SETSCRUBPERIODREPLY']._serialized_end=1462
-  _globals['_ORDERSCRUBREQUEST']._serialized_start=1464
-  _globals['_ORDERSCRUBREQUEST']._serialized_end=1551
-  _globals['_DEVICES']._serialized_start=1554
-  _globals['_DEVICES']._serialized_end=1946
+  _globals['_DEVICES'].methods_by_name['SetScrubPeriod']._serialized_options = b'\212\265\030\006\n\002\002\0030\002\202\323\344\223\002\031\032\024/api/v1/scrub-period:\001*'
+  _globals['_DEVICES'].methods_by_name['OrderScrub']._loaded_options = None
+  _globals['_DEVICES'].methods_by_name['OrderScrub']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_DEVICES'].methods_by_name['AddDevice']._loaded_options = None
+  _globals['_DEVICES'].methods_by_name['AddDevice']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_ADDDEVICEREQUEST']._serialized_start=102
+  _globals['_ADDDEVICEREQUEST']._serialized_end=169
+  _globals['_ADDDEVICEREPLY']._serialized_start=171
+  _globals['_ADDDEVICEREPLY']._serialized_end=236
+  _globals['_LISTDEVICESREQUEST']._serialized_start=238
+  _globals['_LISTDEVICESREQUEST']._serialized_end=273
+  _globals['_LISTDEVICESREPLY']._serialized_start=276
+  _globals['_LISTDEVICESREPLY']._serialized_end=449
+  _globals['_UNUSEDDIRECTORY']._serialized_start=451
+  _globals['_UNUSEDDIRECTORY']._serialized_end=517
+  _globals['_AVOIDANCE']._serialized_start=519
+  _globals['_AVOIDANCE']._serialized_end=600
+  _globals['_DEVICE']._serialized_start=603
+  _globals['_DEVICE']._serialized_end=1023
+  _globals['_SCRUB']._serialized_start=1026
+  _globals['_SCRUB']._serialized_end=1414
+  _globals['_SETSCRUBPERIODREQUEST']._serialized_start=1416
+  _globals['_SETSCRUBPERIODREQUEST']._serialized_end=1453
+  _globals['_SETSCRUBPERIODREPLY']._serialized_start=1455
+  _globals['_SETSCRUBPERIODREPLY']._serialized_end=1490
+  _globals['_ORDERSCRUBREQUEST']._serialized_start=1492
+  _globals['_ORDERSCRUBREQUEST']._serialized_end=1579
+  _globals['_DEVICES']._serialized_start=1582
+  _globals['_DEVICES']._serialized_end=2012
 # @@protoc_insertion_point(module_scope)

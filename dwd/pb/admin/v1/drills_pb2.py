@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/drills.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"%\n\x11ListDrillsRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\"\xa0\x01\n\x0fListDrillsReply\x12.\n\tscenarios\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.DrillScenario\x12*\n\x08\x63\x61naries\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.CanaryInfo\x12\x0f\n\x07running\x18\x03 \x03(\t\x12\x10\n\x08injected\x18\x04 \x03(\t\x12\x0e\n\x06signer\x18\x05 \x01(\t\"\xcd\x01\n\rDrillScenario\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x64oes\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07trouble\x18\x05 \x01(\t\x12$\n\x04runs\x18\x06 \x03(\x0b\x32\x16.dwd.admin.v1.DrillRun\x12\x39\n\x08schedule\x18\x07 \x01(\x0b\x32\".dwd.admin.v1.ScheduleDrillRequestH\x00\x88\x01\x01\x42\x0b\n\t_schedule\"\xbe\x01\n\x08\x44rillRun\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x04 \x01(\x03\x12\x18\n\x0brto_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\x06 \x01(\x01H\x01\x88\x01\x01\x12\x0c\n\x04repo\x18\x07 \x01(\t\x12\x0e\n\x06sample\x18\x08 \x01(\tB\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"6\n\x15GetDrillReportRequest\x12\r\n\x05\x64rill\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"/\n\x0f\x44rillReportFile\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\x8e\x02\n\x14ScheduleDrillRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x1b\n\x0ewindow_seconds\x18\x04 \x01(\rH\x00\x88\x01\x01\x12\x44\n\targuments\x18\x05 \x03(\x0b\x32\x31.dwd.admin.v1.ScheduleDrillRequest.ArgumentsEntry\x12\x14\n\x07replace\x18\x06 \x01(\x08H\x01\x88\x01\x01\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x11\n\x0f_window_secondsB\n\n\x08_replace\"+\n\x12SetCanariesRequest\x12\x15\n\revery_seconds\x18\x01 \x01(\r\"[\n\nCanaryInfo\x12\x15\n\revery_seconds\x18\x01 \x01(\r\x12\x0f\n\x07written\x18\x02 \x01(\x04\x12\x14\n\x0clast_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07overdue\x18\x04 \x01(\x08\" \n\x11StopDrillsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"4\n\x0fStopDrillsReply\x12\x0f\n\x07stopped\x18\x01 \x03(\t\x12\x10\n\x08injected\x18\x02 \x03(\t\"9\n\x18LendDrillIdentityRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x0c\"\x18\n\x16LendDrillIdentityReply2\xd0\x05\n\x06\x44rills\x12\x64\n\nListDrills\x12\x1f.dwd.admin.v1.ListDrillsRequest\x1a\x1d.dwd.admin.v1.ListDrillsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/drills\x12{\n\x0eGetDrillReport\x12#.dwd.admin.v1.GetDrillReportRequest\x1a\x1d.dwd.admin.v1.DrillReportFile\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/drill-reports/{drill}\x12\x7f\n\rScheduleDrill\x12\".dwd.admin.v1.ScheduleDrillRequest\x1a\x1b.dwd.admin.v1.DrillScenario\"-\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/drill-schedules/{scenario}:\x01*\x12l\n\x0bSetCanaries\x12 .dwd.admin.v1.SetCanariesRequest\x1a\x18.dwd.admin.v1.CanaryInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/drill-canaries:\x01*\x12l\n\nStopDrills\x12\x1f.dwd.admin.v1.StopDrillsRequest\x1a\x1d.dwd.admin.v1.StopDrillsReply\"\x1e\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/drills/stop:\x01*\x12\x85\x01\n\x11LendDrillIdentity\x12&.dwd.admin.v1.LendDrillIdentityRequest\x1a$.dwd.admin.v1.LendDrillIdentityReply\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/drills/identity:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/drills.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"%\n\x11ListDrillsRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\"\xa0\x01\n\x0fListDrillsReply\x12.\n\tscenarios\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.DrillScenario\x12*\n\x08\x63\x61naries\x18\x02 \x01(\x0b\x32\x18.dwd.admin.v1.CanaryInfo\x12\x0f\n\x07running\x18\x03 \x03(\t\x12\x10\n\x08injected\x18\x04 \x03(\t\x12\x0e\n\x06signer\x18\x05 \x01(\t\"\xcd\x01\n\rDrillScenario\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04\x64oes\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x04 \x01(\x03\x12\x0f\n\x07trouble\x18\x05 \x01(\t\x12$\n\x04runs\x18\x06 \x03(\x0b\x32\x16.dwd.admin.v1.DrillRun\x12\x39\n\x08schedule\x18\x07 \x01(\x0b\x32\".dwd.admin.v1.ScheduleDrillRequestH\x00\x88\x01\x01\x42\x0b\n\t_schedule\"\xbe\x01\n\x08\x44rillRun\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0c\n\x04live\x18\x03 \x01(\x08\x12\x15\n\rbegan_unix_ms\x18\x04 \x01(\x03\x12\x18\n\x0brto_seconds\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\x06 \x01(\x01H\x01\x88\x01\x01\x12\x0c\n\x04repo\x18\x07 \x01(\t\x12\x0e\n\x06sample\x18\x08 \x01(\tB\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"6\n\x15GetDrillReportRequest\x12\r\n\x05\x64rill\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\"/\n\x0f\x44rillReportFile\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\"\x8e\x02\n\x14ScheduleDrillRequest\x12\x10\n\x08scenario\x18\x01 \x01(\t\x12\x0c\n\x04\x63ron\x18\x02 \x01(\t\x12\x0c\n\x04zone\x18\x03 \x01(\t\x12\x1b\n\x0ewindow_seconds\x18\x04 \x01(\rH\x00\x88\x01\x01\x12\x44\n\targuments\x18\x05 \x03(\x0b\x32\x31.dwd.admin.v1.ScheduleDrillRequest.ArgumentsEntry\x12\x14\n\x07replace\x18\x06 \x01(\x08H\x01\x88\x01\x01\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x11\n\x0f_window_secondsB\n\n\x08_replace\"+\n\x12SetCanariesRequest\x12\x15\n\revery_seconds\x18\x01 \x01(\r\"[\n\nCanaryInfo\x12\x15\n\revery_seconds\x18\x01 \x01(\r\x12\x0f\n\x07written\x18\x02 \x01(\x04\x12\x14\n\x0clast_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07overdue\x18\x04 \x01(\x08\" \n\x11StopDrillsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"4\n\x0fStopDrillsReply\x12\x0f\n\x07stopped\x18\x01 \x03(\t\x12\x10\n\x08injected\x18\x02 \x03(\t\"9\n\x18LendDrillIdentityRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x0c\"\x18\n\x16LendDrillIdentityReply2\x85\x06\n\x06\x44rills\x12k\n\nListDrills\x12\x1f.dwd.admin.v1.ListDrillsRequest\x1a\x1d.dwd.admin.v1.ListDrillsReply\"\x1d\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/drills\x12\x82\x01\n\x0eGetDrillReport\x12#.dwd.admin.v1.GetDrillReportRequest\x1a\x1d.dwd.admin.v1.DrillReportFile\",\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/drill-reports/{drill}\x12\x87\x01\n\rScheduleDrill\x12\".dwd.admin.v1.ScheduleDrillRequest\x1a\x1b.dwd.admin.v1.DrillScenario\"5\x8a\xb5\x18\x04\n\x02\x02\x03\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/drill-schedules/{scenario}:\x01*\x12v\n\x0bSetCanaries\x12 .dwd.admin.v1.SetCanariesRequest\x1a\x18.dwd.admin.v1.CanaryInfo\"+\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/drill-canaries:\x01*\x12v\n\nStopDrills\x12\x1f.dwd.admin.v1.StopDrillsRequest\x1a\x1d.dwd.admin.v1.StopDrillsReply\"(\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/drills/stop:\x01*\x12\x8e\x01\n\x11LendDrillIdentity\x12&.dwd.admin.v1.LendDrillIdentityRequest\x1a$.dwd.admin.v1.LendDrillIdentityReply\"+\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/drills/identity:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,45 +36,45 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._loaded_options = None
   _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_options = b'8\001'
   _globals['_DRILLS'].methods_by_name['ListDrills']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['ListDrills']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/drills'
+  _globals['_DRILLS'].methods_by_name['ListDrills']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\020\022\016/api/v1/drills'
   _globals['_DRILLS'].methods_by_name['GetDrillReport']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['GetDrillReport']._serialized_options = b'\202\323\344\223\002\037\022\035/api/v1/drill-reports/{drill}'
+  _globals['_DRILLS'].methods_by_name['GetDrillReport']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\037\022\035/api/v1/drill-reports/{drill}'
   _globals['_DRILLS'].methods_by_name['ScheduleDrill']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['ScheduleDrill']._serialized_options = b'\202\323\344\223\002\'\032\"/api/v1/drill-schedules/{scenario}:\001*'
+  _globals['_DRILLS'].methods_by_name['ScheduleDrill']._serialized_options = b'\212\265\030\004\n\002\002\003\202\323\344\223\002\'\032\"/api/v1/drill-schedules/{scenario}:\001*'
   _globals['_DRILLS'].methods_by_name['SetCanaries']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['SetCanaries']._serialized_options = b'\202\323\344\223\002\033\032\026/api/v1/drill-canaries:\001*'
+  _globals['_DRILLS'].methods_by_name['SetCanaries']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\033\032\026/api/v1/drill-canaries:\001*'
   _globals['_DRILLS'].methods_by_name['StopDrills']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['StopDrills']._serialized_options = b'\202\323\344\223\002\030\"\023/api/v1/drills/stop:\001*'
+  _globals['_DRILLS'].methods_by_name['StopDrills']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\030\"\023/api/v1/drills/stop:\001*'
   _globals['_DRILLS'].methods_by_name['LendDrillIdentity']._loaded_options = None
-  _globals['_DRILLS'].methods_by_name['LendDrillIdentity']._serialized_options = b'\202\323\344\223\002\034\"\027/api/v1/drills/identity:\001*'
-  _globals['_LISTDRILLSREQUEST']._serialized_start=73
-  _globals['_LISTDRILLSREQUEST']._serialized_end=110
-  _globals['_LISTDRILLSREPLY']._serialized_start=113
-  _globals['_LISTDRILLSREPLY']._serialized_end=273
-  _globals['_DRILLSCENARIO']._serialized_start=276
-  _globals['_DRILLSCENARIO']._serialized_end=481
-  _globals['_DRILLRUN']._serialized_start=484
-  _globals['_DRILLRUN']._serialized_end=674
-  _globals['_GETDRILLREPORTREQUEST']._serialized_start=676
-  _globals['_GETDRILLREPORTREQUEST']._serialized_end=730
-  _globals['_DRILLREPORTFILE']._serialized_start=732
-  _globals['_DRILLREPORTFILE']._serialized_end=779
-  _globals['_SCHEDULEDRILLREQUEST']._serialized_start=782
-  _globals['_SCHEDULEDRILLREQUEST']._serialized_end=1052
-  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_start=973
-  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_end=1021
-  _globals['_SETCANARIESREQUEST']._serialized_start=1054
-  _globals['_SETCANARIESREQUEST']._serialized_end=1097
-  _globals['_CANARYINFO']._serialized_start=1099
-  _globals['_CANARYINFO']._serialized_end=1190
-  _globals['_STOPDRILLSREQUEST']._serialized_start=1192
-  _globals['_STOPDRILLSREQUEST']._serialized_end=1224
-  _globals['_STOPDRILLSREPLY']._serialized_start=1226
-  _globals['_STOPDRILLSREPLY']._serialized_end=1278
-  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_start=1280
-  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_end=1337
-  _globals['_LENDDRILLIDENTITYREPLY']._serialized_start=1339
-  _globals['_LENDDRILLIDENTITYREPLY']._serialized_end=1363
-  _globals['_DRILLS']._serialized_start=1366
-  _globals['_DRILLS']._serialized_end=2086
+  _globals['_DRILLS'].methods_by_name['LendDrillIdentity']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\034\"\027/api/v1/drills/identity:\001*'
+  _globals['_LISTDRILLSREQUEST']._serialized_start=101
+  _globals['_LISTDRILLSREQUEST']._serialized_end=138
+  _globals['_LISTDRILLSREPLY']._serialized_start=141
+  _globals['_LISTDRILLSREPLY']._serialized_end=301
+  _globals['_DRILLSCENARIO']._serialized_start=304
+  _globals['_DRILLSCENARIO']._serialized_end=509
+  _globals['_DRILLRUN']._serialized_start=512
+  _globals['_DRILLRUN']._serialized_end=702
+  _globals['_GETDRILLREPORTREQUEST']._serialized_start=704
+  _globals['_GETDRILLREPORTREQUEST']._serialized_end=758
+  _globals['_DRILLREPORTFILE']._serialized_start=760
+  _globals['_DRILLREPORTFILE']._serialized_end=807
+  _globals['_SCHEDULEDRILLREQUEST']._serialized_start=810
+  _globals['_SCHEDULEDRILLREQUEST']._serialized_end=1080
+  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_start=1001
+  _globals['_SCHEDULEDRILLREQUEST_ARGUMENTSENTRY']._serialized_end=1049
+  _globals['_SETCANARIESREQUEST']._serialized_start=1082
+  _globals['_SETCANARIESREQUEST']._serialized_end=1125
+  _globals['_CANARYINFO']._serialized_start=1127
+  _globals['_CANARYINFO']._serialized_end=1218
+  _globals['_STOPDRILLSREQUEST']._serialized_start=1220
+  _globals['_STOPDRILLSREQUEST']._serialized_end=1252
+  _globals['_STOPDRILLSREPLY']._serialized_start=1254
+  _globals['_STOPDRILLSREPLY']._serialized_end=1306
+  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_start=1308
+  _globals['_LENDDRILLIDENTITYREQUEST']._serialized_end=1365
+  _globals['_LENDDRILLIDENTITYREPLY']._serialized_start=1367
+  _globals['_LENDDRILLIDENTITYREPLY']._serialized_end=1391
+  _globals['_DRILLS']._serialized_start=1394
+  _globals['_DRILLS']._serialized_end=2167
 # @@protoc_insertion_point(module_scope)

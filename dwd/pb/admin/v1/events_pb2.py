@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/events.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"|\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04text\x18\x04 \x01(\t\x12\r\n\x05\x61\x62out\x18\x05 \x03(\t\x12\x10\n\x08severity\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\n\n\x02\x62y\x18\x08 \x01(\t\"\xe2\x01\n\x11ListEventsRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x02 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x05 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x06 \x01(\t\x12\x0b\n\x03job\x18\x07 \x01(\t\x12\x12\n\x05shard\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05kinds\x18\t \x03(\t\x12\x10\n\x08warnings\x18\n \x01(\x08\x12\x0e\n\x06latest\x18\x0b \x01(\x08\x12\r\n\x05limit\x18\x0c \x01(\x05\x42\x08\n\x06_shard\"s\n\x0fListEventsReply\x12#\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x0e\n\x06oldest\x18\x03 \x01(\t\x12\x0e\n\x06newest\x18\x04 \x01(\t\x12\r\n\x05stale\x18\x05 \x01(\x08\"\x1d\n\x0fGetEventRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\xa3\x01\n\rGetEventReply\x12\"\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x13.dwd.admin.v1.Event\x12#\n\x06\x63\x61uses\x18\x02 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12$\n\x07\x65\x66\x66\x65\x63ts\x18\x03 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x14\n\x0cmore_effects\x18\x04 \x01(\x08\x12\r\n\x05stale\x18\x05 \x01(\x08\x32\xd3\x01\n\x06\x45vents\x12\x64\n\nListEvents\x12\x1f.dwd.admin.v1.ListEventsRequest\x1a\x1d.dwd.admin.v1.ListEventsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/events\x12\x63\n\x08GetEvent\x12\x1d.dwd.admin.v1.GetEventRequest\x1a\x1b.dwd.admin.v1.GetEventReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/events/{id}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/events.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"|\n\x05\x45vent\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07unix_ms\x18\x02 \x01(\x03\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0c\n\x04text\x18\x04 \x01(\t\x12\r\n\x05\x61\x62out\x18\x05 \x03(\t\x12\x10\n\x08severity\x18\x06 \x01(\t\x12\r\n\x05\x63\x61use\x18\x07 \x01(\t\x12\n\n\x02\x62y\x18\x08 \x01(\t\"\xe2\x01\n\x11ListEventsRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x02 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04node\x18\x04 \x01(\t\x12\x0e\n\x06\x64\x65vice\x18\x05 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x06 \x01(\t\x12\x0b\n\x03job\x18\x07 \x01(\t\x12\x12\n\x05shard\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\r\n\x05kinds\x18\t \x03(\t\x12\x10\n\x08warnings\x18\n \x01(\x08\x12\x0e\n\x06latest\x18\x0b \x01(\x08\x12\r\n\x05limit\x18\x0c \x01(\x05\x42\x08\n\x06_shard\"s\n\x0fListEventsReply\x12#\n\x06\x65vents\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x0c\n\x04more\x18\x02 \x01(\x08\x12\x0e\n\x06oldest\x18\x03 \x01(\t\x12\x0e\n\x06newest\x18\x04 \x01(\t\x12\r\n\x05stale\x18\x05 \x01(\x08\"\x1d\n\x0fGetEventRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\xa3\x01\n\rGetEventReply\x12\"\n\x05\x65vent\x18\x01 \x01(\x0b\x32\x13.dwd.admin.v1.Event\x12#\n\x06\x63\x61uses\x18\x02 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12$\n\x07\x65\x66\x66\x65\x63ts\x18\x03 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x14\n\x0cmore_effects\x18\x04 \x01(\x08\x12\r\n\x05stale\x18\x05 \x01(\x08\x32\xe5\x01\n\x06\x45vents\x12m\n\nListEvents\x12\x1f.dwd.admin.v1.ListEventsRequest\x1a\x1d.dwd.admin.v1.ListEventsReply\"\x1f\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/events\x12l\n\x08GetEvent\x12\x1d.dwd.admin.v1.GetEventRequest\x1a\x1b.dwd.admin.v1.GetEventReply\"$\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/events/{id}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,19 +34,19 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.events_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_EVENTS'].methods_by_name['ListEvents']._loaded_options = None
-  _globals['_EVENTS'].methods_by_name['ListEvents']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/events'
+  _globals['_EVENTS'].methods_by_name['ListEvents']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\020\022\016/api/v1/events'
   _globals['_EVENTS'].methods_by_name['GetEvent']._loaded_options = None
-  _globals['_EVENTS'].methods_by_name['GetEvent']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/events/{id}'
-  _globals['_EVENT']._serialized_start=73
-  _globals['_EVENT']._serialized_end=197
-  _globals['_LISTEVENTSREQUEST']._serialized_start=200
-  _globals['_LISTEVENTSREQUEST']._serialized_end=426
-  _globals['_LISTEVENTSREPLY']._serialized_start=428
-  _globals['_LISTEVENTSREPLY']._serialized_end=543
-  _globals['_GETEVENTREQUEST']._serialized_start=545
-  _globals['_GETEVENTREQUEST']._serialized_end=574
-  _globals['_GETEVENTREPLY']._serialized_start=577
-  _globals['_GETEVENTREPLY']._serialized_end=740
-  _globals['_EVENTS']._serialized_start=743
-  _globals['_EVENTS']._serialized_end=954
+  _globals['_EVENTS'].methods_by_name['GetEvent']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\025\022\023/api/v1/events/{id}'
+  _globals['_EVENT']._serialized_start=101
+  _globals['_EVENT']._serialized_end=225
+  _globals['_LISTEVENTSREQUEST']._serialized_start=228
+  _globals['_LISTEVENTSREQUEST']._serialized_end=454
+  _globals['_LISTEVENTSREPLY']._serialized_start=456
+  _globals['_LISTEVENTSREPLY']._serialized_end=571
+  _globals['_GETEVENTREQUEST']._serialized_start=573
+  _globals['_GETEVENTREQUEST']._serialized_end=602
+  _globals['_GETEVENTREPLY']._serialized_start=605
+  _globals['_GETEVENTREPLY']._serialized_end=768
+  _globals['_EVENTS']._serialized_start=771
+  _globals['_EVENTS']._serialized_end=1000
 # @@protoc_insertion_point(module_scope)

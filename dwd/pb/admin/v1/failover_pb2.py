@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/failover.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x19\n\x17ShowRegionHealthRequest\"\xb2\x01\n\x11RegionObservation\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05hears\x18\x02 \x01(\x08\x12\x0b\n\x03phi\x18\x03 \x01(\x01\x12\x1f\n\x12round_trip_seconds\x18\x04 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0blag_seconds\x18\x05 \x01(\x01H\x01\x88\x01\x01\x12\x13\n\x0b\x61ge_seconds\x18\x06 \x01(\x01\x42\x15\n\x13_round_trip_secondsB\x0e\n\x0c_lag_seconds\"\xe8\x01\n\x0cRegionHealth\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06health\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07witness\x18\x04 \x01(\x08\x12\x14\n\x0ctakes_writes\x18\x05 \x01(\x08\x12\x15\n\rclients_go_to\x18\x06 \x01(\t\x12\x10\n\x08\x65vidence\x18\x07 \x03(\t\x12\x35\n\x0cobservations\x18\x08 \x03(\x0b\x32\x1f.dwd.admin.v1.RegionObservation\x12\x0f\n\x07seeding\x18\t \x01(\x08\x12\x13\n\x0b\x63\x61tching_up\x18\n \x01(\x08\"\x80\x01\n\x15ShowRegionHealthReply\x12\x11\n\tseen_from\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\t\x12\x14\n\x0cout_of_reach\x18\x03 \x03(\t\x12+\n\x07regions\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.RegionHealth\"6\n\x14ShowReadinessRequest\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\"\x85\x01\n\x10ReadinessFinding\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x06 \x01(\t\x12\x0e\n\x06run_in\x18\x07 \x01(\t\"f\n\rBucketOutcome\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\x12\x11\n\tserved_by\x18\x03 \x01(\t\x12\x0f\n\x07reasons\x18\x04 \x03(\t\x12\x10\n\x08\x63ommands\x18\x05 \x03(\t\"\xa1\x02\n\nRegionLoss\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x10\n\x08\x66\x61ilover\x18\x03 \x01(\t\x12\x10\n\x08\x63ommands\x18\x04 \x03(\t\x12,\n\x07\x62uckets\x18\x05 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketOutcome\x12\x17\n\x0f\x62uckets_omitted\x18\x06 \x01(\r\x12\x0e\n\x06trials\x18\x07 \x01(\t\x12\x1e\n\x11trial_age_seconds\x18\x08 \x01(\x01H\x00\x88\x01\x01\x12%\n\x18oldest_trial_age_seconds\x18\t \x01(\x01H\x01\x88\x01\x01\x42\x14\n\x12_trial_age_secondsB\x1b\n\x19_oldest_trial_age_seconds\"\x95\x01\n\x12ShowReadinessReply\x12\r\n\x05ready\x18\x01 \x01(\x08\x12\x30\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x1e.dwd.admin.v1.ReadinessFinding\x12\x14\n\x0cnot_compared\x18\x03 \x03(\t\x12(\n\x06losses\x18\x04 \x03(\x0b\x32\x18.dwd.admin.v1.RegionLoss\"\x16\n\x14ListFailoversRequest\"\x84\x03\n\x0c\x46\x61iloverInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06manner\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\t\x12\n\n\x02\x62y\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x08 \x01(\x03\x12\x18\n\x0brto_seconds\x18\t \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\n \x01(\x01H\x01\x88\x01\x01\x12\x17\n\x0f\x63hanges_at_risk\x18\x0b \x01(\x03\x12\x15\n\rbytes_at_risk\x18\x0c \x01(\x03\x12\x18\n\x10returned_unix_ms\x18\r \x01(\x03\x12\x0e\n\x06groups\x18\x0e \x01(\r\x12\x10\n\x08\x61t_least\x18\x0f \x01(\x08\x12\x12\n\nloss_basis\x18\x10 \x01(\t\x12\x1e\n\x16oldest_at_risk_unix_ms\x18\x11 \x01(\x03\x42\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"r\n\x12ListFailoversReply\x12-\n\tfailovers\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.FailoverInfo\x12-\n\tautomatic\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.AutoFailover\"\x98\x01\n\x0c\x41utoFailover\x12\x15\n\rafter_seconds\x18\x01 \x01(\r\x12\x19\n\x0cheld_seconds\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x1c\n\x0fmax_lag_seconds\x18\x03 \x01(\rH\x01\x88\x01\x01\x12\x13\n\x0bheld_by_lag\x18\x04 \x03(\tB\x0f\n\r_held_secondsB\x12\n\x10_max_lag_seconds\"3\n\x14UndrainRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x32\x88\x06\n\tFailovers\x12\x81\x01\n\x10ShowRegionHealth\x12%.dwd.admin.v1.ShowRegionHealthRequest\x1a#.dwd.admin.v1.ShowRegionHealthReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/federation/health\x12{\n\rShowReadiness\x12\".dwd.admin.v1.ShowReadinessRequest\x1a .dwd.admin.v1.ShowReadinessReply\"$\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/federation/readiness\x12\x88\x01\n\x13ShowRecentReadiness\x12\".dwd.admin.v1.ShowReadinessRequest\x1a .dwd.admin.v1.ShowReadinessReply\"+\x82\xd3\xe4\x93\x02%\x12#/api/v1/federation/recent-readiness\x12{\n\rListFailovers\x12\".dwd.admin.v1.ListFailoversRequest\x1a .dwd.admin.v1.ListFailoversReply\"$\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/federation/failovers\x12v\n\x0fSetAutoFailover\x12\x1a.dwd.admin.v1.AutoFailover\x1a\x1a.dwd.admin.v1.AutoFailover\"+\x82\xd3\xe4\x93\x02%\x1a /api/v1/federation/auto-failover:\x01*\x12z\n\rUndrainRegion\x12\".dwd.admin.v1.UndrainRegionRequest\x1a\x1a.dwd.admin.v1.RegionHealth\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/regions/{name}/undrain:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/failover.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x19\n\x17ShowRegionHealthRequest\"\xb2\x01\n\x11RegionObservation\x12\n\n\x02\x62y\x18\x01 \x01(\t\x12\r\n\x05hears\x18\x02 \x01(\x08\x12\x0b\n\x03phi\x18\x03 \x01(\x01\x12\x1f\n\x12round_trip_seconds\x18\x04 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0blag_seconds\x18\x05 \x01(\x01H\x01\x88\x01\x01\x12\x13\n\x0b\x61ge_seconds\x18\x06 \x01(\x01\x42\x15\n\x13_round_trip_secondsB\x0e\n\x0c_lag_seconds\"\xe8\x01\n\x0cRegionHealth\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06health\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07witness\x18\x04 \x01(\x08\x12\x14\n\x0ctakes_writes\x18\x05 \x01(\x08\x12\x15\n\rclients_go_to\x18\x06 \x01(\t\x12\x10\n\x08\x65vidence\x18\x07 \x03(\t\x12\x35\n\x0cobservations\x18\x08 \x03(\x0b\x32\x1f.dwd.admin.v1.RegionObservation\x12\x0f\n\x07seeding\x18\t \x01(\x08\x12\x13\n\x0b\x63\x61tching_up\x18\n \x01(\x08\"\x80\x01\n\x15ShowRegionHealthReply\x12\x11\n\tseen_from\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\t\x12\x14\n\x0cout_of_reach\x18\x03 \x03(\t\x12+\n\x07regions\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.RegionHealth\"6\n\x14ShowReadinessRequest\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\"\x85\x01\n\x10ReadinessFinding\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x10\n\x08severity\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x0f\n\x07problem\x18\x05 \x01(\t\x12\x0f\n\x07\x63ommand\x18\x06 \x01(\t\x12\x0e\n\x06run_in\x18\x07 \x01(\t\"f\n\rBucketOutcome\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\x12\x11\n\tserved_by\x18\x03 \x01(\t\x12\x0f\n\x07reasons\x18\x04 \x03(\t\x12\x10\n\x08\x63ommands\x18\x05 \x03(\t\"\xa1\x02\n\nRegionLoss\x12\x0e\n\x06source\x18\x01 \x01(\t\x12\x0e\n\x06target\x18\x02 \x01(\t\x12\x10\n\x08\x66\x61ilover\x18\x03 \x01(\t\x12\x10\n\x08\x63ommands\x18\x04 \x03(\t\x12,\n\x07\x62uckets\x18\x05 \x03(\x0b\x32\x1b.dwd.admin.v1.BucketOutcome\x12\x17\n\x0f\x62uckets_omitted\x18\x06 \x01(\r\x12\x0e\n\x06trials\x18\x07 \x01(\t\x12\x1e\n\x11trial_age_seconds\x18\x08 \x01(\x01H\x00\x88\x01\x01\x12%\n\x18oldest_trial_age_seconds\x18\t \x01(\x01H\x01\x88\x01\x01\x42\x14\n\x12_trial_age_secondsB\x1b\n\x19_oldest_trial_age_seconds\"\x95\x01\n\x12ShowReadinessReply\x12\r\n\x05ready\x18\x01 \x01(\x08\x12\x30\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x1e.dwd.admin.v1.ReadinessFinding\x12\x14\n\x0cnot_compared\x18\x03 \x03(\t\x12(\n\x06losses\x18\x04 \x03(\x0b\x32\x18.dwd.admin.v1.RegionLoss\"\x16\n\x14ListFailoversRequest\"\x84\x03\n\x0c\x46\x61iloverInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06manner\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x0f\n\x07outcome\x18\x05 \x01(\t\x12\n\n\x02\x62y\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x08 \x01(\x03\x12\x18\n\x0brto_seconds\x18\t \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0brpo_seconds\x18\n \x01(\x01H\x01\x88\x01\x01\x12\x17\n\x0f\x63hanges_at_risk\x18\x0b \x01(\x03\x12\x15\n\rbytes_at_risk\x18\x0c \x01(\x03\x12\x18\n\x10returned_unix_ms\x18\r \x01(\x03\x12\x0e\n\x06groups\x18\x0e \x01(\r\x12\x10\n\x08\x61t_least\x18\x0f \x01(\x08\x12\x12\n\nloss_basis\x18\x10 \x01(\t\x12\x1e\n\x16oldest_at_risk_unix_ms\x18\x11 \x01(\x03\x42\x0e\n\x0c_rto_secondsB\x0e\n\x0c_rpo_seconds\"r\n\x12ListFailoversReply\x12-\n\tfailovers\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.FailoverInfo\x12-\n\tautomatic\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.AutoFailover\"\x98\x01\n\x0c\x41utoFailover\x12\x15\n\rafter_seconds\x18\x01 \x01(\r\x12\x19\n\x0cheld_seconds\x18\x02 \x01(\x01H\x00\x88\x01\x01\x12\x1c\n\x0fmax_lag_seconds\x18\x03 \x01(\rH\x01\x88\x01\x01\x12\x13\n\x0bheld_by_lag\x18\x04 \x03(\tB\x0f\n\r_held_secondsB\x12\n\x10_max_lag_seconds\"3\n\x14UndrainRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\x32\xbe\x06\n\tFailovers\x12\x8a\x01\n\x10ShowRegionHealth\x12%.dwd.admin.v1.ShowRegionHealthRequest\x1a#.dwd.admin.v1.ShowRegionHealthReply\"*\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/federation/health\x12\x82\x01\n\rShowReadiness\x12\".dwd.admin.v1.ShowReadinessRequest\x1a .dwd.admin.v1.ShowReadinessReply\"+\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/federation/readiness\x12\x8f\x01\n\x13ShowRecentReadiness\x12\".dwd.admin.v1.ShowReadinessRequest\x1a .dwd.admin.v1.ShowReadinessReply\"2\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02%\x12#/api/v1/federation/recent-readiness\x12\x82\x01\n\rListFailovers\x12\".dwd.admin.v1.ListFailoversRequest\x1a .dwd.admin.v1.ListFailoversReply\"+\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1e\x12\x1c/api/v1/federation/failovers\x12\x80\x01\n\x0fSetAutoFailover\x12\x1a.dwd.admin.v1.AutoFailover\x1a\x1a.dwd.admin.v1.AutoFailover\"5\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02%\x1a /api/v1/federation/auto-failover:\x01*\x12\x84\x01\n\rUndrainRegion\x12\".dwd.admin.v1.UndrainRegionRequest\x1a\x1a.dwd.admin.v1.RegionHealth\"3\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/regions/{name}/undrain:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,45 +34,45 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.failover_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_FAILOVERS'].methods_by_name['ShowRegionHealth']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['ShowRegionHealth']._serialized_options = b'\202\323\344\223\002\033\022\031/api/v1/federation/health'
+  _globals['_FAILOVERS'].methods_by_name['ShowRegionHealth']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\033\022\031/api/v1/federation/health'
   _globals['_FAILOVERS'].methods_by_name['ShowReadiness']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['ShowReadiness']._serialized_options = b'\202\323\344\223\002\036\022\034/api/v1/federation/readiness'
+  _globals['_FAILOVERS'].methods_by_name['ShowReadiness']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\036\022\034/api/v1/federation/readiness'
   _globals['_FAILOVERS'].methods_by_name['ShowRecentReadiness']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['ShowRecentReadiness']._serialized_options = b'\202\323\344\223\002%\022#/api/v1/federation/recent-readiness'
+  _globals['_FAILOVERS'].methods_by_name['ShowRecentReadiness']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002%\022#/api/v1/federation/recent-readiness'
   _globals['_FAILOVERS'].methods_by_name['ListFailovers']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['ListFailovers']._serialized_options = b'\202\323\344\223\002\036\022\034/api/v1/federation/failovers'
+  _globals['_FAILOVERS'].methods_by_name['ListFailovers']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\036\022\034/api/v1/federation/failovers'
   _globals['_FAILOVERS'].methods_by_name['SetAutoFailover']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['SetAutoFailover']._serialized_options = b'\202\323\344\223\002%\032 /api/v1/federation/auto-failover:\001*'
+  _globals['_FAILOVERS'].methods_by_name['SetAutoFailover']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002%\032 /api/v1/federation/auto-failover:\001*'
   _globals['_FAILOVERS'].methods_by_name['UndrainRegion']._loaded_options = None
-  _globals['_FAILOVERS'].methods_by_name['UndrainRegion']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/regions/{name}/undrain:\001*'
-  _globals['_SHOWREGIONHEALTHREQUEST']._serialized_start=75
-  _globals['_SHOWREGIONHEALTHREQUEST']._serialized_end=100
-  _globals['_REGIONOBSERVATION']._serialized_start=103
-  _globals['_REGIONOBSERVATION']._serialized_end=281
-  _globals['_REGIONHEALTH']._serialized_start=284
-  _globals['_REGIONHEALTH']._serialized_end=516
-  _globals['_SHOWREGIONHEALTHREPLY']._serialized_start=519
-  _globals['_SHOWREGIONHEALTHREPLY']._serialized_end=647
-  _globals['_SHOWREADINESSREQUEST']._serialized_start=649
-  _globals['_SHOWREADINESSREQUEST']._serialized_end=703
-  _globals['_READINESSFINDING']._serialized_start=706
-  _globals['_READINESSFINDING']._serialized_end=839
-  _globals['_BUCKETOUTCOME']._serialized_start=841
-  _globals['_BUCKETOUTCOME']._serialized_end=943
-  _globals['_REGIONLOSS']._serialized_start=946
-  _globals['_REGIONLOSS']._serialized_end=1235
-  _globals['_SHOWREADINESSREPLY']._serialized_start=1238
-  _globals['_SHOWREADINESSREPLY']._serialized_end=1387
-  _globals['_LISTFAILOVERSREQUEST']._serialized_start=1389
-  _globals['_LISTFAILOVERSREQUEST']._serialized_end=1411
-  _globals['_FAILOVERINFO']._serialized_start=1414
-  _globals['_FAILOVERINFO']._serialized_end=1802
-  _globals['_LISTFAILOVERSREPLY']._serialized_start=1804
-  _globals['_LISTFAILOVERSREPLY']._serialized_end=1918
-  _globals['_AUTOFAILOVER']._serialized_start=1921
-  _globals['_AUTOFAILOVER']._serialized_end=2073
-  _globals['_UNDRAINREGIONREQUEST']._serialized_start=2075
-  _globals['_UNDRAINREGIONREQUEST']._serialized_end=2126
-  _globals['_FAILOVERS']._serialized_start=2129
-  _globals['_FAILOVERS']._serialized_end=2905
+  _globals['_FAILOVERS'].methods_by_name['UndrainRegion']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002#\"\036/api/v1/regions/{name}/undrain:\001*'
+  _globals['_SHOWREGIONHEALTHREQUEST']._serialized_start=103
+  _globals['_SHOWREGIONHEALTHREQUEST']._serialized_end=128
+  _globals['_REGIONOBSERVATION']._serialized_start=131
+  _globals['_REGIONOBSERVATION']._serialized_end=309
+  _globals['_REGIONHEALTH']._serialized_start=312
+  _globals['_REGIONHEALTH']._serialized_end=544
+  _globals['_SHOWREGIONHEALTHREPLY']._serialized_start=547
+  _globals['_SHOWREGIONHEALTHREPLY']._serialized_end=675
+  _globals['_SHOWREADINESSREQUEST']._serialized_start=677
+  _globals['_SHOWREADINESSREQUEST']._serialized_end=731
+  _globals['_READINESSFINDING']._serialized_start=734
+  _globals['_READINESSFINDING']._serialized_end=867
+  _globals['_BUCKETOUTCOME']._serialized_start=869
+  _globals['_BUCKETOUTCOME']._serialized_end=971
+  _globals['_REGIONLOSS']._serialized_start=974
+  _globals['_REGIONLOSS']._serialized_end=1263
+  _globals['_SHOWREADINESSREPLY']._serialized_start=1266
+  _globals['_SHOWREADINESSREPLY']._serialized_end=1415
+  _globals['_LISTFAILOVERSREQUEST']._serialized_start=1417
+  _globals['_LISTFAILOVERSREQUEST']._serialized_end=1439
+  _globals['_FAILOVERINFO']._serialized_start=1442
+  _globals['_FAILOVERINFO']._serialized_end=1830
+  _globals['_LISTFAILOVERSREPLY']._serialized_start=1832
+  _globals['_LISTFAILOVERSREPLY']._serialized_end=1946
+  _globals['_AUTOFAILOVER']._serialized_start=1949
+  _globals['_AUTOFAILOVER']._serialized_end=2101
+  _globals['_UNDRAINREGIONREQUEST']._serialized_start=2103
+  _globals['_UNDRAINREGIONREQUEST']._serialized_end=2154
+  _globals['_FAILOVERS']._serialized_start=2157
+  _globals['_FAILOVERS']._serialized_end=2987
 # @@protoc_insertion_point(module_scope)

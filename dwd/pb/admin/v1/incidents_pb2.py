@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/incidents.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xb1\x01\n\x0cIncidentInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x0e\n\x06status\x18\x04 \x01(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x06 \x01(\x03\x12\x16\n\x0eopened_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0fupdated_unix_ms\x18\x08 \x01(\x03\x12\r\n\x05\x63\x61use\x18\t \x01(\t\"J\n\x0eIncidentMoment\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\r\n\x05\x65vent\x18\x04 \x01(\t\"z\n\x13OpenIncidentRequest\x12\r\n\x05title\x18\x01 \x01(\t\x12\x0e\n\x06\x61lerts\x18\x02 \x03(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\r\n\x05owner\x18\x04 \x01(\t\x12\x0c\n\x04note\x18\x05 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x06 \x01(\x03\"r\n\x15UpdateIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\x12\x0e\n\x06status\x18\x03 \x01(\t\x12\x10\n\x08severity\x18\x04 \x01(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x0e\n\x06\x61lerts\x18\x06 \x03(\t\"?\n\x14\x43loseIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x63\x61use\x18\x02 \x01(\t\x12\x0c\n\x04note\x18\x03 \x01(\t\"#\n\x14ListIncidentsRequest\x12\x0b\n\x03\x61ll\x18\x01 \x01(\x08\"Q\n\x12ListIncidentsReply\x12-\n\tincidents\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.IncidentInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\" \n\x12GetIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x94\x01\n\x10GetIncidentReply\x12,\n\x08incident\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.IncidentInfo\x12\r\n\x05\x61\x62out\x18\x02 \x03(\t\x12.\n\x08timeline\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.IncidentMoment\x12\x13\n\x0bmore_events\x18\x04 \x01(\x08\x32\xd2\x04\n\tIncidents\x12k\n\x0cOpenIncident\x12!.dwd.admin.v1.OpenIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/incidents:\x01*\x12{\n\x0eUpdateIncident\x12#.dwd.admin.v1.UpdateIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"(\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/incidents/{id}/update:\x01*\x12x\n\rCloseIncident\x12\".dwd.admin.v1.CloseIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"\'\x82\xd3\xe4\x93\x02!\"\x1c/api/v1/incidents/{id}/close:\x01*\x12p\n\rListIncidents\x12\".dwd.admin.v1.ListIncidentsRequest\x1a .dwd.admin.v1.ListIncidentsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/incidents\x12o\n\x0bGetIncident\x12 .dwd.admin.v1.GetIncidentRequest\x1a\x1e.dwd.admin.v1.GetIncidentReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/incidents/{id}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/incidents.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xb1\x01\n\x0cIncidentInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05title\x18\x02 \x01(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\x0e\n\x06status\x18\x04 \x01(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x06 \x01(\x03\x12\x16\n\x0eopened_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0fupdated_unix_ms\x18\x08 \x01(\x03\x12\r\n\x05\x63\x61use\x18\t \x01(\t\"J\n\x0eIncidentMoment\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\x0c\n\x04text\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\r\n\x05\x65vent\x18\x04 \x01(\t\"z\n\x13OpenIncidentRequest\x12\r\n\x05title\x18\x01 \x01(\t\x12\x0e\n\x06\x61lerts\x18\x02 \x03(\t\x12\x10\n\x08severity\x18\x03 \x01(\t\x12\r\n\x05owner\x18\x04 \x01(\t\x12\x0c\n\x04note\x18\x05 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x06 \x01(\x03\"r\n\x15UpdateIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\x12\x0e\n\x06status\x18\x03 \x01(\t\x12\x10\n\x08severity\x18\x04 \x01(\t\x12\r\n\x05owner\x18\x05 \x01(\t\x12\x0e\n\x06\x61lerts\x18\x06 \x03(\t\"?\n\x14\x43loseIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05\x63\x61use\x18\x02 \x01(\t\x12\x0c\n\x04note\x18\x03 \x01(\t\"#\n\x14ListIncidentsRequest\x12\x0b\n\x03\x61ll\x18\x01 \x01(\x08\"Q\n\x12ListIncidentsReply\x12-\n\tincidents\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.IncidentInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\" \n\x12GetIncidentRequest\x12\n\n\x02id\x18\x01 \x01(\t\"\x94\x01\n\x10GetIncidentReply\x12,\n\x08incident\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.IncidentInfo\x12\r\n\x05\x61\x62out\x18\x02 \x03(\t\x12.\n\x08timeline\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.IncidentMoment\x12\x13\n\x0bmore_events\x18\x04 \x01(\x08\x32\x80\x05\n\tIncidents\x12u\n\x0cOpenIncident\x12!.dwd.admin.v1.OpenIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"&\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/incidents:\x01*\x12\x85\x01\n\x0eUpdateIncident\x12#.dwd.admin.v1.UpdateIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"2\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/incidents/{id}/update:\x01*\x12\x82\x01\n\rCloseIncident\x12\".dwd.admin.v1.CloseIncidentRequest\x1a\x1a.dwd.admin.v1.IncidentInfo\"1\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02!\"\x1c/api/v1/incidents/{id}/close:\x01*\x12w\n\rListIncidents\x12\".dwd.admin.v1.ListIncidentsRequest\x1a .dwd.admin.v1.ListIncidentsReply\" \x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/incidents\x12v\n\x0bGetIncident\x12 .dwd.admin.v1.GetIncidentRequest\x1a\x1e.dwd.admin.v1.GetIncidentReply\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/incidents/{id}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,33 +34,33 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.incidents_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_INCIDENTS'].methods_by_name['OpenIncident']._loaded_options = None
-  _globals['_INCIDENTS'].methods_by_name['OpenIncident']._serialized_options = b'\202\323\344\223\002\026\"\021/api/v1/incidents:\001*'
+  _globals['_INCIDENTS'].methods_by_name['OpenIncident']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\026\"\021/api/v1/incidents:\001*'
   _globals['_INCIDENTS'].methods_by_name['UpdateIncident']._loaded_options = None
-  _globals['_INCIDENTS'].methods_by_name['UpdateIncident']._serialized_options = b'\202\323\344\223\002\"\"\035/api/v1/incidents/{id}/update:\001*'
+  _globals['_INCIDENTS'].methods_by_name['UpdateIncident']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\"\"\035/api/v1/incidents/{id}/update:\001*'
   _globals['_INCIDENTS'].methods_by_name['CloseIncident']._loaded_options = None
-  _globals['_INCIDENTS'].methods_by_name['CloseIncident']._serialized_options = b'\202\323\344\223\002!\"\034/api/v1/incidents/{id}/close:\001*'
+  _globals['_INCIDENTS'].methods_by_name['CloseIncident']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002!\"\034/api/v1/incidents/{id}/close:\001*'
   _globals['_INCIDENTS'].methods_by_name['ListIncidents']._loaded_options = None
-  _globals['_INCIDENTS'].methods_by_name['ListIncidents']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/incidents'
+  _globals['_INCIDENTS'].methods_by_name['ListIncidents']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\023\022\021/api/v1/incidents'
   _globals['_INCIDENTS'].methods_by_name['GetIncident']._loaded_options = None
-  _globals['_INCIDENTS'].methods_by_name['GetIncident']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/incidents/{id}'
-  _globals['_INCIDENTINFO']._serialized_start=77
-  _globals['_INCIDENTINFO']._serialized_end=254
-  _globals['_INCIDENTMOMENT']._serialized_start=256
-  _globals['_INCIDENTMOMENT']._serialized_end=330
-  _globals['_OPENINCIDENTREQUEST']._serialized_start=332
-  _globals['_OPENINCIDENTREQUEST']._serialized_end=454
-  _globals['_UPDATEINCIDENTREQUEST']._serialized_start=456
-  _globals['_UPDATEINCIDENTREQUEST']._serialized_end=570
-  _globals['_CLOSEINCIDENTREQUEST']._serialized_start=572
-  _globals['_CLOSEINCIDENTREQUEST']._serialized_end=635
-  _globals['_LISTINCIDENTSREQUEST']._serialized_start=637
-  _globals['_LISTINCIDENTSREQUEST']._serialized_end=672
-  _globals['_LISTINCIDENTSREPLY']._serialized_start=674
-  _globals['_LISTINCIDENTSREPLY']._serialized_end=755
-  _globals['_GETINCIDENTREQUEST']._serialized_start=757
-  _globals['_GETINCIDENTREQUEST']._serialized_end=789
-  _globals['_GETINCIDENTREPLY']._serialized_start=792
-  _globals['_GETINCIDENTREPLY']._serialized_end=940
-  _globals['_INCIDENTS']._serialized_start=943
-  _globals['_INCIDENTS']._serialized_end=1537
+  _globals['_INCIDENTS'].methods_by_name['GetIncident']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/incidents/{id}'
+  _globals['_INCIDENTINFO']._serialized_start=105
+  _globals['_INCIDENTINFO']._serialized_end=282
+  _globals['_INCIDENTMOMENT']._serialized_start=284
+  _globals['_INCIDENTMOMENT']._serialized_end=358
+  _globals['_OPENINCIDENTREQUEST']._serialized_start=360
+  _globals['_OPENINCIDENTREQUEST']._serialized_end=482
+  _globals['_UPDATEINCIDENTREQUEST']._serialized_start=484
+  _globals['_UPDATEINCIDENTREQUEST']._serialized_end=598
+  _globals['_CLOSEINCIDENTREQUEST']._serialized_start=600
+  _globals['_CLOSEINCIDENTREQUEST']._serialized_end=663
+  _globals['_LISTINCIDENTSREQUEST']._serialized_start=665
+  _globals['_LISTINCIDENTSREQUEST']._serialized_end=700
+  _globals['_LISTINCIDENTSREPLY']._serialized_start=702
+  _globals['_LISTINCIDENTSREPLY']._serialized_end=783
+  _globals['_GETINCIDENTREQUEST']._serialized_start=785
+  _globals['_GETINCIDENTREQUEST']._serialized_end=817
+  _globals['_GETINCIDENTREPLY']._serialized_start=820
+  _globals['_GETINCIDENTREPLY']._serialized_end=968
+  _globals['_INCIDENTS']._serialized_start=971
+  _globals['_INCIDENTS']._serialized_end=1611
 # @@protoc_insertion_point(module_scope)

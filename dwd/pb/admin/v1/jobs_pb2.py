@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import events_pb2 as dwd_dot_admin_dot_v1_dot_events__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/jobs.proto\x12\x0c\x64wd.admin.v1\x1a\x19\x64wd/admin/v1/events.proto\x1a\x1cgoogle/api/annotations.proto\"\x9f\x01\n\x0ePlanJobRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12>\n\targuments\x18\x02 \x03(\x0b\x32+.dwd.admin.v1.PlanJobRequest.ArgumentsEntry\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf8\x01\n\x0bJobPlanInfo\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12;\n\targuments\x18\x02 \x03(\x0b\x32(.dwd.admin.v1.JobPlanInfo.ArgumentsEntry\x12\r\n\x05steps\x18\x03 \x03(\t\x12\r\n\x05lines\x18\x04 \x03(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x11\n\testimates\x18\x06 \x03(\t\x12\r\n\x05total\x18\x07 \x01(\x03\x12\x0c\n\x04unit\x18\x08 \x01(\t\x12\x0c\n\x04hash\x18\t \x01(\t\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb4\x01\n\x0fStartJobRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12?\n\targuments\x18\x02 \x03(\x0b\x32,.dwd.admin.v1.StartJobRequest.ArgumentsEntry\x12\x11\n\tplan_hash\x18\x03 \x01(\t\x12\r\n\x05\x66orce\x18\x04 \x01(\x08\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"E\n\rStartJobReply\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x65xisted\x18\x02 \x01(\x08\x12\x16\n\x0eother_operator\x18\x03 \x01(\t\"\xdb\x04\n\x07JobInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x37\n\targuments\x18\x03 \x03(\x0b\x32$.dwd.admin.v1.JobInfo.ArgumentsEntry\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0c\n\x04step\x18\x05 \x01(\x03\x12\r\n\x05steps\x18\x06 \x03(\t\x12\x11\n\tstep_name\x18\x07 \x01(\t\x12\x0c\n\x04\x64one\x18\x08 \x01(\x03\x12\r\n\x05total\x18\t \x01(\x03\x12\x0c\n\x04unit\x18\n \x01(\t\x12\x0f\n\x07\x62locker\x18\x0b \x01(\t\x12\x0e\n\x06result\x18\x0c \x01(\t\x12\x12\n\nerror_code\x18\r \x01(\t\x12\r\n\x05\x65rror\x18\x0e \x01(\t\x12\x0e\n\x06runner\x18\x0f \x01(\t\x12\x13\n\x0brunner_name\x18\x10 \x01(\t\x12\r\n\x05\x65poch\x18\x11 \x01(\x03\x12\x10\n\x08\x61ttempts\x18\x12 \x01(\x03\x12\x10\n\x08\x61sked_by\x18\x13 \x01(\t\x12\x17\n\x0f\x63reated_unix_ms\x18\x14 \x01(\x03\x12\x17\n\x0fupdated_unix_ms\x18\x15 \x01(\x03\x12\r\n\x05lines\x18\x16 \x03(\t\x12\x10\n\x08warnings\x18\x17 \x03(\t\x12\x11\n\tplan_hash\x18\x18 \x01(\t\x12\x0c\n\x04over\x18\x19 \x01(\x08\x12\x13\n\x0bnow_unix_ms\x18\x1a \x01(\x03\x12\x11\n\testimates\x18\x1b \x03(\t\x12\x18\n\x0b\x65ta_seconds\x18\x1c \x01(\x01H\x00\x88\x01\x01\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0e\n\x0c_eta_seconds\"L\n\x0fListJobsRequest\x12\x0c\n\x04over\x18\x01 \x01(\x08\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\x05\"B\n\rListJobsReply\x12#\n\x04jobs\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x1c\n\rGetJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\x1e\n\x0fWatchJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"E\n\rSetJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\'\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x17.dwd.admin.v1.JobAction\"\x1c\n\x0e\x45xplainRequest\x12\n\n\x02id\x18\x01 \x01(\t\"8\n\x06Reason\x12\r\n\x05\x61\x62out\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12\x0c\n\x04next\x18\x03 \x01(\t\"\x9c\x01\n\x0c\x45xplainReply\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04what\x18\x02 \x01(\t\x12\x10\n\x08standing\x18\x03 \x01(\t\x12%\n\x07reasons\x18\x04 \x03(\x0b\x32\x14.dwd.admin.v1.Reason\x12#\n\x06\x65vents\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x14\n\x0csilent_nodes\x18\x06 \x03(\t*k\n\tJobAction\x12\x1a\n\x16JOB_ACTION_UNSPECIFIED\x10\x00\x12\x14\n\x10JOB_ACTION_PAUSE\x10\x01\x12\x15\n\x11JOB_ACTION_RESUME\x10\x02\x12\x15\n\x11JOB_ACTION_CANCEL\x10\x03\x32\xa6\x05\n\x04Jobs\x12`\n\x07PlanJob\x12\x1c.dwd.admin.v1.PlanJobRequest\x1a\x19.dwd.admin.v1.JobPlanInfo\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/jobs:plan:\x01*\x12_\n\x08StartJob\x12\x1d.dwd.admin.v1.StartJobRequest\x1a\x1b.dwd.admin.v1.StartJobReply\"\x17\x82\xd3\xe4\x93\x02\x11\"\x0c/api/v1/jobs:\x01*\x12\\\n\x08ListJobs\x12\x1d.dwd.admin.v1.ListJobsRequest\x1a\x1b.dwd.admin.v1.ListJobsReply\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/jobs\x12X\n\x06GetJob\x12\x1b.dwd.admin.v1.GetJobRequest\x1a\x15.dwd.admin.v1.JobInfo\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/jobs/{job}\x12\x64\n\x08WatchJob\x12\x1d.dwd.admin.v1.WatchJobRequest\x1a\x15.dwd.admin.v1.JobInfo\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/jobs/{job}:watch0\x01\x12[\n\x06SetJob\x12\x1b.dwd.admin.v1.SetJobRequest\x1a\x15.dwd.admin.v1.JobInfo\"\x1d\x82\xd3\xe4\x93\x02\x17\x32\x12/api/v1/jobs/{job}:\x01*\x12`\n\x07\x45xplain\x12\x1c.dwd.admin.v1.ExplainRequest\x1a\x1a.dwd.admin.v1.ExplainReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/why/{id=**}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/jobs.proto\x12\x0c\x64wd.admin.v1\x1a\x19\x64wd/admin/v1/events.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x9f\x01\n\x0ePlanJobRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12>\n\targuments\x18\x02 \x03(\x0b\x32+.dwd.admin.v1.PlanJobRequest.ArgumentsEntry\x12\r\n\x05\x66orce\x18\x03 \x01(\x08\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xf8\x01\n\x0bJobPlanInfo\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12;\n\targuments\x18\x02 \x03(\x0b\x32(.dwd.admin.v1.JobPlanInfo.ArgumentsEntry\x12\r\n\x05steps\x18\x03 \x03(\t\x12\r\n\x05lines\x18\x04 \x03(\t\x12\x10\n\x08warnings\x18\x05 \x03(\t\x12\x11\n\testimates\x18\x06 \x03(\t\x12\r\n\x05total\x18\x07 \x01(\x03\x12\x0c\n\x04unit\x18\x08 \x01(\t\x12\x0c\n\x04hash\x18\t \x01(\t\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb4\x01\n\x0fStartJobRequest\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12?\n\targuments\x18\x02 \x03(\x0b\x32,.dwd.admin.v1.StartJobRequest.ArgumentsEntry\x12\x11\n\tplan_hash\x18\x03 \x01(\t\x12\r\n\x05\x66orce\x18\x04 \x01(\x08\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"E\n\rStartJobReply\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0f\n\x07\x65xisted\x18\x02 \x01(\x08\x12\x16\n\x0eother_operator\x18\x03 \x01(\t\"\xdb\x04\n\x07JobInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x37\n\targuments\x18\x03 \x03(\x0b\x32$.dwd.admin.v1.JobInfo.ArgumentsEntry\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0c\n\x04step\x18\x05 \x01(\x03\x12\r\n\x05steps\x18\x06 \x03(\t\x12\x11\n\tstep_name\x18\x07 \x01(\t\x12\x0c\n\x04\x64one\x18\x08 \x01(\x03\x12\r\n\x05total\x18\t \x01(\x03\x12\x0c\n\x04unit\x18\n \x01(\t\x12\x0f\n\x07\x62locker\x18\x0b \x01(\t\x12\x0e\n\x06result\x18\x0c \x01(\t\x12\x12\n\nerror_code\x18\r \x01(\t\x12\r\n\x05\x65rror\x18\x0e \x01(\t\x12\x0e\n\x06runner\x18\x0f \x01(\t\x12\x13\n\x0brunner_name\x18\x10 \x01(\t\x12\r\n\x05\x65poch\x18\x11 \x01(\x03\x12\x10\n\x08\x61ttempts\x18\x12 \x01(\x03\x12\x10\n\x08\x61sked_by\x18\x13 \x01(\t\x12\x17\n\x0f\x63reated_unix_ms\x18\x14 \x01(\x03\x12\x17\n\x0fupdated_unix_ms\x18\x15 \x01(\x03\x12\r\n\x05lines\x18\x16 \x03(\t\x12\x10\n\x08warnings\x18\x17 \x03(\t\x12\x11\n\tplan_hash\x18\x18 \x01(\t\x12\x0c\n\x04over\x18\x19 \x01(\x08\x12\x13\n\x0bnow_unix_ms\x18\x1a \x01(\x03\x12\x11\n\testimates\x18\x1b \x03(\t\x12\x18\n\x0b\x65ta_seconds\x18\x1c \x01(\x01H\x00\x88\x01\x01\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x42\x0e\n\x0c_eta_seconds\"L\n\x0fListJobsRequest\x12\x0c\n\x04over\x18\x01 \x01(\x08\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x65\x66ore\x18\x03 \x01(\t\x12\r\n\x05limit\x18\x04 \x01(\x05\"B\n\rListJobsReply\x12#\n\x04jobs\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x1c\n\rGetJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\x1e\n\x0fWatchJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"E\n\rSetJobRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\'\n\x06\x61\x63tion\x18\x02 \x01(\x0e\x32\x17.dwd.admin.v1.JobAction\"\x1c\n\x0e\x45xplainRequest\x12\n\n\x02id\x18\x01 \x01(\t\"8\n\x06Reason\x12\r\n\x05\x61\x62out\x18\x01 \x01(\t\x12\x11\n\twaits_for\x18\x02 \x01(\t\x12\x0c\n\x04next\x18\x03 \x01(\t\"\x9c\x01\n\x0c\x45xplainReply\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04what\x18\x02 \x01(\t\x12\x10\n\x08standing\x18\x03 \x01(\t\x12%\n\x07reasons\x18\x04 \x03(\x0b\x32\x14.dwd.admin.v1.Reason\x12#\n\x06\x65vents\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Event\x12\x14\n\x0csilent_nodes\x18\x06 \x03(\t*k\n\tJobAction\x12\x1a\n\x16JOB_ACTION_UNSPECIFIED\x10\x00\x12\x14\n\x10JOB_ACTION_PAUSE\x10\x01\x12\x15\n\x11JOB_ACTION_RESUME\x10\x02\x12\x15\n\x11JOB_ACTION_CANCEL\x10\x03\x32\xe5\x05\n\x04Jobs\x12g\n\x07PlanJob\x12\x1c.dwd.admin.v1.PlanJobRequest\x1a\x19.dwd.admin.v1.JobPlanInfo\"#\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/jobs:plan:\x01*\x12j\n\x08StartJob\x12\x1d.dwd.admin.v1.StartJobRequest\x1a\x1b.dwd.admin.v1.StartJobReply\"\"\x8a\xb5\x18\x07\n\x03\x02\x03\x04\x30\x02\x82\xd3\xe4\x93\x02\x11\"\x0c/api/v1/jobs:\x01*\x12\x65\n\x08ListJobs\x12\x1d.dwd.admin.v1.ListJobsRequest\x1a\x1b.dwd.admin.v1.ListJobsReply\"\x1d\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/jobs\x12\x61\n\x06GetJob\x12\x1b.dwd.admin.v1.GetJobRequest\x1a\x15.dwd.admin.v1.JobInfo\"#\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/jobs/{job}\x12m\n\x08WatchJob\x12\x1d.dwd.admin.v1.WatchJobRequest\x1a\x15.dwd.admin.v1.JobInfo\")\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/jobs/{job}:watch0\x01\x12\x64\n\x06SetJob\x12\x1b.dwd.admin.v1.SetJobRequest\x1a\x15.dwd.admin.v1.JobInfo\"&\x8a\xb5\x18\x05\n\x03\x02\x03\x04\x82\xd3\xe4\x93\x02\x17\x32\x12/api/v1/jobs/{job}:\x01*\x12i\n\x07\x45xplain\x12\x1c.dwd.admin.v1.ExplainRequest\x1a\x1a.dwd.admin.v1.ExplainReply\"$\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/why/{id=**}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -42,55 +43,55 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_JOBINFO_ARGUMENTSENTRY']._loaded_options = None
   _globals['_JOBINFO_ARGUMENTSENTRY']._serialized_options = b'8\001'
   _globals['_JOBS'].methods_by_name['PlanJob']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['PlanJob']._serialized_options = b'\202\323\344\223\002\026\"\021/api/v1/jobs:plan:\001*'
+  _globals['_JOBS'].methods_by_name['PlanJob']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\026\"\021/api/v1/jobs:plan:\001*'
   _globals['_JOBS'].methods_by_name['StartJob']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['StartJob']._serialized_options = b'\202\323\344\223\002\021\"\014/api/v1/jobs:\001*'
+  _globals['_JOBS'].methods_by_name['StartJob']._serialized_options = b'\212\265\030\007\n\003\002\003\0040\002\202\323\344\223\002\021\"\014/api/v1/jobs:\001*'
   _globals['_JOBS'].methods_by_name['ListJobs']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['ListJobs']._serialized_options = b'\202\323\344\223\002\016\022\014/api/v1/jobs'
+  _globals['_JOBS'].methods_by_name['ListJobs']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\016\022\014/api/v1/jobs'
   _globals['_JOBS'].methods_by_name['GetJob']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['GetJob']._serialized_options = b'\202\323\344\223\002\024\022\022/api/v1/jobs/{job}'
+  _globals['_JOBS'].methods_by_name['GetJob']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\024\022\022/api/v1/jobs/{job}'
   _globals['_JOBS'].methods_by_name['WatchJob']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['WatchJob']._serialized_options = b'\202\323\344\223\002\032\022\030/api/v1/jobs/{job}:watch'
+  _globals['_JOBS'].methods_by_name['WatchJob']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\032\022\030/api/v1/jobs/{job}:watch'
   _globals['_JOBS'].methods_by_name['SetJob']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['SetJob']._serialized_options = b'\202\323\344\223\002\0272\022/api/v1/jobs/{job}:\001*'
+  _globals['_JOBS'].methods_by_name['SetJob']._serialized_options = b'\212\265\030\005\n\003\002\003\004\202\323\344\223\002\0272\022/api/v1/jobs/{job}:\001*'
   _globals['_JOBS'].methods_by_name['Explain']._loaded_options = None
-  _globals['_JOBS'].methods_by_name['Explain']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/why/{id=**}'
-  _globals['_JOBACTION']._serialized_start=1897
-  _globals['_JOBACTION']._serialized_end=2004
-  _globals['_PLANJOBREQUEST']._serialized_start=99
-  _globals['_PLANJOBREQUEST']._serialized_end=258
-  _globals['_PLANJOBREQUEST_ARGUMENTSENTRY']._serialized_start=210
-  _globals['_PLANJOBREQUEST_ARGUMENTSENTRY']._serialized_end=258
-  _globals['_JOBPLANINFO']._serialized_start=261
-  _globals['_JOBPLANINFO']._serialized_end=509
-  _globals['_JOBPLANINFO_ARGUMENTSENTRY']._serialized_start=210
-  _globals['_JOBPLANINFO_ARGUMENTSENTRY']._serialized_end=258
-  _globals['_STARTJOBREQUEST']._serialized_start=512
-  _globals['_STARTJOBREQUEST']._serialized_end=692
-  _globals['_STARTJOBREQUEST_ARGUMENTSENTRY']._serialized_start=210
-  _globals['_STARTJOBREQUEST_ARGUMENTSENTRY']._serialized_end=258
-  _globals['_STARTJOBREPLY']._serialized_start=694
-  _globals['_STARTJOBREPLY']._serialized_end=763
-  _globals['_JOBINFO']._serialized_start=766
-  _globals['_JOBINFO']._serialized_end=1369
-  _globals['_JOBINFO_ARGUMENTSENTRY']._serialized_start=210
-  _globals['_JOBINFO_ARGUMENTSENTRY']._serialized_end=258
-  _globals['_LISTJOBSREQUEST']._serialized_start=1371
-  _globals['_LISTJOBSREQUEST']._serialized_end=1447
-  _globals['_LISTJOBSREPLY']._serialized_start=1449
-  _globals['_LISTJOBSREPLY']._serialized_end=1515
-  _globals['_GETJOBREQUEST']._serialized_start=1517
-  _globals['_GETJOBREQUEST']._serialized_end=1545
-  _globals['_WATCHJOBREQUEST']._serialized_start=1547
-  _globals['_WATCHJOBREQUEST']._serialized_end=1577
-  _globals['_SETJOBREQUEST']._serialized_start=1579
-  _globals['_SETJOBREQUEST']._serialized_end=1648
-  _globals['_EXPLAINREQUEST']._serialized_start=1650
-  _globals['_EXPLAINREQUEST']._serialized_end=1678
-  _globals['_REASON']._serialized_start=1680
-  _globals['_REASON']._serialized_end=1736
-  _globals['_EXPLAINREPLY']._serialized_start=1739
-  _globals['_EXPLAINREPLY']._serialized_end=1895
-  _globals['_JOBS']._serialized_start=2007
-  _globals['_JOBS']._serialized_end=2685
+  _globals['_JOBS'].methods_by_name['Explain']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\025\022\023/api/v1/why/{id=**}'
+  _globals['_JOBACTION']._serialized_start=1925
+  _globals['_JOBACTION']._serialized_end=2032
+  _globals['_PLANJOBREQUEST']._serialized_start=127
+  _globals['_PLANJOBREQUEST']._serialized_end=286
+  _globals['_PLANJOBREQUEST_ARGUMENTSENTRY']._serialized_start=238
+  _globals['_PLANJOBREQUEST_ARGUMENTSENTRY']._serialized_end=286
+  _globals['_JOBPLANINFO']._serialized_start=289
+  _globals['_JOBPLANINFO']._serialized_end=537
+  _globals['_JOBPLANINFO_ARGUMENTSENTRY']._serialized_start=238
+  _globals['_JOBPLANINFO_ARGUMENTSENTRY']._serialized_end=286
+  _globals['_STARTJOBREQUEST']._serialized_start=540
+  _globals['_STARTJOBREQUEST']._serialized_end=720
+  _globals['_STARTJOBREQUEST_ARGUMENTSENTRY']._serialized_start=238
+  _globals['_STARTJOBREQUEST_ARGUMENTSENTRY']._serialized_end=286
+  _globals['_STARTJOBREPLY']._serialized_start=722
+  _globals['_STARTJOBREPLY']._serialized_end=791
+  _globals['_JOBINFO']._serialized_start=794
+  _globals['_JOBINFO']._serialized_end=1397
+  _globals['_JOBINFO_ARGUMENTSENTRY']._serialized_start=238
+  _globals['_JOBINFO_ARGUMENTSENTRY']._serialized_end=286
+  _globals['_LISTJOBSREQUEST']._serialized_start=1399
+  _globals['_LISTJOBSREQUEST']._serialized_end=1475
+  _globals['_LISTJOBSREPLY']._serialized_start=1477
+  _globals['_LISTJOBSREPLY']._serialized_end=1543
+  _globals['_GETJOBREQUEST']._serialized_start=1545
+  _globals['_GETJOBREQUEST']._serialized_end=1573
+  _globals['_WATCHJOBREQUEST']._serialized_start=1575
+  _globals['_WATCHJOBREQUEST']._serialized_end=1605
+  _globals['_SETJOBREQUEST']._serialized_start=1607
+  _globals['_SETJOBREQUEST']._serialized_end=1676
+  _globals['_EXPLAINREQUEST']._serialized_start=1678
+  _globals['_EXPLAINREQUEST']._serialized_end=1706
+  _globals['_REASON']._serialized_start=1708
+  _globals['_REASON']._serialized_end=1764
+  _globals['_EXPLAINREPLY']._serialized_start=1767
+  _globals['_EXPLAINREPLY']._serialized_end=1923
+  _globals['_JOBS']._serialized_start=2035
+  _globals['_JOBS']._serialized_end=2776
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/keys.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x16\n\x14KeyringStatusRequest\"\xb8\x01\n\x12KeyringStatusReply\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x10\n\x08versions\x18\x02 \x03(\r\x12)\n\x06sealed\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.SealedCount\x12*\n\nnamed_keys\x18\x04 \x03(\x0b\x32\x16.dwd.admin.v1.NamedKey\x12(\n\x08\x64\x65\x66\x61ults\x18\x05 \x01(\x0b\x32\x16.dwd.admin.v1.Defaults\";\n\x0bSealedCount\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\"\xe0\x01\n\x08NamedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x07warning\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x12\n\x05vault\x18\x05 \x01(\tH\x01\x88\x01\x01\x12\x1a\n\rtoken_warning\x18\x06 \x01(\tH\x02\x88\x01\x01\x12\x1b\n\x0eregion_warning\x18\x07 \x01(\tH\x03\x88\x01\x01\x42\n\n\x08_warningB\x08\n\x06_vaultB\x10\n\x0e_token_warningB\x11\n\x0f_region_warning\"\x9a\x02\n\x12PutVaultKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x14\n\x07role_id\x18\x05 \x01(\tH\x00\x88\x01\x01\x12\x16\n\tnamespace\x18\x06 \x01(\tH\x01\x88\x01\x01\x12\x16\n\tauthority\x18\x07 \x01(\tH\x02\x88\x01\x01\x12\x1a\n\rcache_seconds\x18\x08 \x01(\rH\x03\x88\x01\x01\x12\x17\n\nauth_mount\x18\t \x01(\tH\x04\x88\x01\x01\x42\n\n\x08_role_idB\x0c\n\n_namespaceB\x0c\n\n_authorityB\x10\n\x0e_cache_secondsB\r\n\x0b_auth_mount\"%\n\x15\x43reateNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"3\n\x12SetNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\"\x8a\x01\n\x16SetBucketAtRestRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x0b\x63ompression\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x16\n\tnamed_key\x18\x04 \x01(\tH\x01\x88\x01\x01\x42\x0e\n\x0c_compressionB\x0c\n\n_named_key\"\x88\x01\n\x0c\x42ucketAtRest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x63ompression\x18\x02 \x01(\r\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\t\x12\x1b\n\x0eregion_warning\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\x11\n\x0f_region_warning\"R\n\x12SetDefaultsRequest\x12\x18\n\x0b\x63ompression\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x02 \x01(\tB\x0e\n\x0c_compression\"3\n\x08\x44\x65\x66\x61ults\x12\x13\n\x0b\x63ompression\x18\x01 \x01(\r\x12\x12\n\nencryption\x18\x02 \x01(\t2\xb5\x05\n\x04Keys\x12n\n\rKeyringStatus\x12\".dwd.admin.v1.KeyringStatusRequest\x1a .dwd.admin.v1.KeyringStatusReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/keyring\x12l\n\x0e\x43reateNamedKey\x12#.dwd.admin.v1.CreateNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/named-keys:\x01*\x12s\n\x0bPutVaultKey\x12 .dwd.admin.v1.PutVaultKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"*\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/named-keys/{name}/vault:\x01*\x12m\n\x0bSetNamedKey\x12 .dwd.admin.v1.SetNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"$\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/named-keys/{name}:\x01*\x12~\n\x0fSetBucketAtRest\x12$.dwd.admin.v1.SetBucketAtRestRequest\x1a\x1a.dwd.admin.v1.BucketAtRest\")\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{name}/at-rest:\x01*\x12k\n\x0bSetDefaults\x12 .dwd.admin.v1.SetDefaultsRequest\x1a\x16.dwd.admin.v1.Defaults\"\"\x82\xd3\xe4\x93\x02\x1c\x32\x17/api/v1/bucket-defaults:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/keys.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x16\n\x14KeyringStatusRequest\"\xb8\x01\n\x12KeyringStatusReply\x12\x0f\n\x07version\x18\x01 \x01(\r\x12\x10\n\x08versions\x18\x02 \x03(\r\x12)\n\x06sealed\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.SealedCount\x12*\n\nnamed_keys\x18\x04 \x03(\x0b\x32\x16.dwd.admin.v1.NamedKey\x12(\n\x08\x64\x65\x66\x61ults\x18\x05 \x01(\x0b\x32\x16.dwd.admin.v1.Defaults\";\n\x0bSealedCount\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\r\x12\r\n\x05\x63ount\x18\x03 \x01(\x04\"\xe0\x01\n\x08NamedKey\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\x17\n\x0f\x63reated_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x07warning\x18\x04 \x01(\tH\x00\x88\x01\x01\x12\x12\n\x05vault\x18\x05 \x01(\tH\x01\x88\x01\x01\x12\x1a\n\rtoken_warning\x18\x06 \x01(\tH\x02\x88\x01\x01\x12\x1b\n\x0eregion_warning\x18\x07 \x01(\tH\x03\x88\x01\x01\x42\n\n\x08_warningB\x08\n\x06_vaultB\x10\n\x0e_token_warningB\x11\n\x0f_region_warning\"\x9a\x02\n\x12PutVaultKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x14\n\x07role_id\x18\x05 \x01(\tH\x00\x88\x01\x01\x12\x16\n\tnamespace\x18\x06 \x01(\tH\x01\x88\x01\x01\x12\x16\n\tauthority\x18\x07 \x01(\tH\x02\x88\x01\x01\x12\x1a\n\rcache_seconds\x18\x08 \x01(\rH\x03\x88\x01\x01\x12\x17\n\nauth_mount\x18\t \x01(\tH\x04\x88\x01\x01\x42\n\n\x08_role_idB\x0c\n\n_namespaceB\x0c\n\n_authorityB\x10\n\x0e_cache_secondsB\r\n\x0b_auth_mount\"%\n\x15\x43reateNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"3\n\x12SetNamedKeyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\"\x8a\x01\n\x16SetBucketAtRestRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x0b\x63ompression\x18\x02 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x16\n\tnamed_key\x18\x04 \x01(\tH\x01\x88\x01\x01\x42\x0e\n\x0c_compressionB\x0c\n\n_named_key\"\x88\x01\n\x0c\x42ucketAtRest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x13\n\x0b\x63ompression\x18\x02 \x01(\r\x12\x12\n\nencryption\x18\x03 \x01(\t\x12\x11\n\tnamed_key\x18\x04 \x01(\t\x12\x1b\n\x0eregion_warning\x18\x05 \x01(\tH\x00\x88\x01\x01\x42\x11\n\x0f_region_warning\"R\n\x12SetDefaultsRequest\x12\x18\n\x0b\x63ompression\x18\x01 \x01(\rH\x00\x88\x01\x01\x12\x12\n\nencryption\x18\x02 \x01(\tB\x0e\n\x0c_compression\"3\n\x08\x44\x65\x66\x61ults\x12\x13\n\x0b\x63ompression\x18\x01 \x01(\r\x12\x12\n\nencryption\x18\x02 \x01(\t2\xea\x05\n\x04Keys\x12w\n\rKeyringStatus\x12\".dwd.admin.v1.KeyringStatusRequest\x1a .dwd.admin.v1.KeyringStatusReply\" \x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/keyring\x12u\n\x0e\x43reateNamedKey\x12#.dwd.admin.v1.CreateNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"&\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/named-keys:\x01*\x12z\n\x0bPutVaultKey\x12 .dwd.admin.v1.PutVaultKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"1\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02$\x1a\x1f/api/v1/named-keys/{name}/vault:\x01*\x12t\n\x0bSetNamedKey\x12 .dwd.admin.v1.SetNamedKeyRequest\x1a\x16.dwd.admin.v1.NamedKey\"+\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1e\x32\x19/api/v1/named-keys/{name}:\x01*\x12\x88\x01\n\x0fSetBucketAtRest\x12$.dwd.admin.v1.SetBucketAtRestRequest\x1a\x1a.dwd.admin.v1.BucketAtRest\"3\x8a\xb5\x18\x06\n\x02\x02\x03(\x06\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{name}/at-rest:\x01*\x12u\n\x0bSetDefaults\x12 .dwd.admin.v1.SetDefaultsRequest\x1a\x16.dwd.admin.v1.Defaults\",\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x02\x82\xd3\xe4\x93\x02\x1c\x32\x17/api/v1/bucket-defaults:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,39 +36,39 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PUTVAULTKEYREQUEST'].fields_by_name['secret']._loaded_options = None
   _globals['_PUTVAULTKEYREQUEST'].fields_by_name['secret']._serialized_options = b'\200\001\001'
   _globals['_KEYS'].methods_by_name['KeyringStatus']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['KeyringStatus']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/keyring'
+  _globals['_KEYS'].methods_by_name['KeyringStatus']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\021\022\017/api/v1/keyring'
   _globals['_KEYS'].methods_by_name['CreateNamedKey']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['CreateNamedKey']._serialized_options = b'\202\323\344\223\002\027\"\022/api/v1/named-keys:\001*'
+  _globals['_KEYS'].methods_by_name['CreateNamedKey']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\027\"\022/api/v1/named-keys:\001*'
   _globals['_KEYS'].methods_by_name['PutVaultKey']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['PutVaultKey']._serialized_options = b'\202\323\344\223\002$\032\037/api/v1/named-keys/{name}/vault:\001*'
+  _globals['_KEYS'].methods_by_name['PutVaultKey']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002$\032\037/api/v1/named-keys/{name}/vault:\001*'
   _globals['_KEYS'].methods_by_name['SetNamedKey']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['SetNamedKey']._serialized_options = b'\202\323\344\223\002\0362\031/api/v1/named-keys/{name}:\001*'
+  _globals['_KEYS'].methods_by_name['SetNamedKey']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\0362\031/api/v1/named-keys/{name}:\001*'
   _globals['_KEYS'].methods_by_name['SetBucketAtRest']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['SetBucketAtRest']._serialized_options = b'\202\323\344\223\002#2\036/api/v1/buckets/{name}/at-rest:\001*'
+  _globals['_KEYS'].methods_by_name['SetBucketAtRest']._serialized_options = b'\212\265\030\006\n\002\002\003(\006\202\323\344\223\002#2\036/api/v1/buckets/{name}/at-rest:\001*'
   _globals['_KEYS'].methods_by_name['SetDefaults']._loaded_options = None
-  _globals['_KEYS'].methods_by_name['SetDefaults']._serialized_options = b'\202\323\344\223\002\0342\027/api/v1/bucket-defaults:\001*'
-  _globals['_KEYRINGSTATUSREQUEST']._serialized_start=71
-  _globals['_KEYRINGSTATUSREQUEST']._serialized_end=93
-  _globals['_KEYRINGSTATUSREPLY']._serialized_start=96
-  _globals['_KEYRINGSTATUSREPLY']._serialized_end=280
-  _globals['_SEALEDCOUNT']._serialized_start=282
-  _globals['_SEALEDCOUNT']._serialized_end=341
-  _globals['_NAMEDKEY']._serialized_start=344
-  _globals['_NAMEDKEY']._serialized_end=568
-  _globals['_PUTVAULTKEYREQUEST']._serialized_start=571
-  _globals['_PUTVAULTKEYREQUEST']._serialized_end=853
-  _globals['_CREATENAMEDKEYREQUEST']._serialized_start=855
-  _globals['_CREATENAMEDKEYREQUEST']._serialized_end=892
-  _globals['_SETNAMEDKEYREQUEST']._serialized_start=894
-  _globals['_SETNAMEDKEYREQUEST']._serialized_end=945
-  _globals['_SETBUCKETATRESTREQUEST']._serialized_start=948
-  _globals['_SETBUCKETATRESTREQUEST']._serialized_end=1086
-  _globals['_BUCKETATREST']._serialized_start=1089
-  _globals['_BUCKETATREST']._serialized_end=1225
-  _globals['_SETDEFAULTSREQUEST']._serialized_start=1227
-  _globals['_SETDEFAULTSREQUEST']._serialized_end=1309
-  _globals['_DEFAULTS']._serialized_start=1311
-  _globals['_DEFAULTS']._serialized_end=1362
-  _globals['_KEYS']._serialized_start=1365
-  _globals['_KEYS']._serialized_end=2058
+  _globals['_KEYS'].methods_by_name['SetDefaults']._serialized_options = b'\212\265\030\006\n\002\002\0030\002\202\323\344\223\002\0342\027/api/v1/bucket-defaults:\001*'
+  _globals['_KEYRINGSTATUSREQUEST']._serialized_start=99
+  _globals['_KEYRINGSTATUSREQUEST']._serialized_end=121
+  _globals['_KEYRINGSTATUSREPLY']._serialized_start=124
+  _globals['_KEYRINGSTATUSREPLY']._serialized_end=308
+  _globals['_SEALEDCOUNT']._serialized_start=310
+  _globals['_SEALEDCOUNT']._serialized_end=369
+  _globals['_NAMEDKEY']._serialized_start=372
+  _globals['_NAMEDKEY']._serialized_end=596
+  _globals['_PUTVAULTKEYREQUEST']._serialized_start=599
+  _globals['_PUTVAULTKEYREQUEST']._serialized_end=881
+  _globals['_CREATENAMEDKEYREQUEST']._serialized_start=883
+  _globals['_CREATENAMEDKEYREQUEST']._serialized_end=920
+  _globals['_SETNAMEDKEYREQUEST']._serialized_start=922
+  _globals['_SETNAMEDKEYREQUEST']._serialized_end=973
+  _globals['_SETBUCKETATRESTREQUEST']._serialized_start=976
+  _globals['_SETBUCKETATRESTREQUEST']._serialized_end=1114
+  _globals['_BUCKETATREST']._serialized_start=1117
+  _globals['_BUCKETATREST']._serialized_end=1253
+  _globals['_SETDEFAULTSREQUEST']._serialized_start=1255
+  _globals['_SETDEFAULTSREQUEST']._serialized_end=1337
+  _globals['_DEFAULTS']._serialized_start=1339
+  _globals['_DEFAULTS']._serialized_end=1390
+  _globals['_KEYS']._serialized_start=1393
+  _globals['_KEYS']._serialized_end=2139
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/layout.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"$\n\x11ShowLayoutRequest\x12\x0f\n\x07profile\x18\x01 \x01(\t\"\x94\x02\n\nLayoutView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\x12\r\n\x05width\x18\x03 \x01(\r\x12\x11\n\tautomatic\x18\x04 \x01(\x08\x12\x0f\n\x07profile\x18\x05 \x01(\t\x12\x11\n\tfragments\x18\x06 \x01(\r\x12/\n\x07\x64\x65vices\x18\x07 \x03(\x0b\x32\x1e.dwd.admin.v1.LayoutDeviceView\x12-\n\x06\x65pochs\x18\x08 \x03(\x0b\x32\x1d.dwd.admin.v1.LayoutEpochView\x12.\n\x06staged\x18\t \x01(\x0b\x32\x1e.dwd.admin.v1.StagedLayoutView\x12\r\n\x05\x62ytes\x18\n \x01(\x04\"\xd1\x01\n\x10LayoutDeviceView\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x0c\n\x04rack\x18\x05 \x01(\t\x12\x0e\n\x06weight\x18\x06 \x01(\x04\x12\r\n\x05slots\x18\x07 \x01(\x04\x12\x15\n\rshare_percent\x18\x08 \x01(\x01\x12\x16\n\x0ewanted_percent\x18\t \x01(\x01\x12\x13\n\x0boff_percent\x18\n \x01(\x01\x12\r\n\x05state\x18\x0b \x01(\t\"|\n\x0fLayoutEpochView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x17\n\x0f\x61pplied_unix_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x62locks\x18\x03 \x01(\x04\x12\x0f\n\x07retired\x18\x04 \x01(\x08\x12\x0f\n\x07\x64\x65vices\x18\x05 \x01(\r\x12\x0f\n\x07\x63ounted\x18\x06 \x01(\x08\"G\n\x10StagedLayoutView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x16\n\x0estaged_unix_ms\x18\x03 \x01(\x03\"\xd1\x01\n\x11PlanLayoutRequest\x12*\n\tadd_nodes\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.AddedNode\x12\x14\n\x0cremove_nodes\x18\x02 \x03(\t\x12\x16\n\x0eremove_devices\x18\x03 \x03(\t\x12+\n\x07weights\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.DeviceWeight\x12\x0e\n\x06revert\x18\x05 \x01(\x08\x12\x14\n\x0crevert_epoch\x18\x06 \x01(\x04\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\"V\n\tAddedNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06weight\x18\x04 \x01(\x04\x12\x0f\n\x07\x64\x65vices\x18\x05 \x01(\r\".\n\x0c\x44\x65viceWeight\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0e\n\x06weight\x18\x02 \x01(\x04\"\xfe\x02\n\nLayoutPlan\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x12\n\nfrom_epoch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x0f\n\x07\x63hanges\x18\x04 \x01(\x08\x12\x0f\n\x07what_if\x18\x05 \x01(\x08\x12\x0c\n\x04hash\x18\x06 \x01(\t\x12\x33\n\x07\x64\x65vices\x18\x07 \x03(\x0b\x32\".dwd.admin.v1.LayoutDeviceMovement\x12\x13\n\x0bmoved_bytes\x18\x08 \x01(\x04\x12\x13\n\x0bleast_bytes\x18\t \x01(\x04\x12\x14\n\x0cstored_bytes\x18\n \x01(\x04\x12\x13\n\x0bmoved_slots\x18\x0b \x01(\x04\x12/\n\tsurvivals\x18\x0c \x03(\x0b\x32\x1c.dwd.admin.v1.LayoutSurvival\x12\x10\n\x08warnings\x18\r \x03(\t\x12\x10\n\x08refusals\x18\x0e \x03(\t\x12\x0f\n\x07\x61pplied\x18\x0f \x01(\x08\x12\x19\n\x11\x65stimated_seconds\x18\x10 \x01(\x01\"\xd2\x01\n\x14LayoutDeviceMovement\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x15\n\rweight_before\x18\x05 \x01(\x04\x12\x14\n\x0cweight_after\x18\x06 \x01(\x04\x12\x14\n\x0cslots_before\x18\x07 \x01(\x04\x12\x13\n\x0bslots_after\x18\x08 \x01(\x04\x12\x10\n\x08\x62ytes_in\x18\t \x01(\x04\x12\x11\n\tbytes_out\x18\n \x01(\x04\"\xf8\x01\n\x0eLayoutSurvival\x12\x0f\n\x07profile\x18\x01 \x01(\t\x12\x10\n\x08promised\x18\x02 \x01(\r\x12\x12\n\ndata_bytes\x18\x03 \x01(\x04\x12*\n\x06\x62\x65\x66ore\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12*\n\x06\x64uring\x18\x05 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12)\n\x05\x61\x66ter\x18\x06 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12,\n\x08\x61t_worst\x18\x07 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\"L\n\x0cLayoutLosses\x12\r\n\x05zones\x18\x01 \x01(\r\x12\r\n\x05racks\x18\x02 \x01(\r\x12\r\n\x05nodes\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65vices\x18\x04 \x01(\r\"1\n\x12\x41pplyLayoutRequest\x12\x0c\n\x04hash\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x19\n\x17\x44ropStagedLayoutRequest\"(\n\x15\x44ropStagedLayoutReply\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\".\n\x19SetLayoutAutomaticRequest\x12\x11\n\tautomatic\x18\x01 \x01(\x08\",\n\x17SetLayoutAutomaticReply\x12\x11\n\tautomatic\x18\x01 \x01(\x08\x32\xbf\x04\n\x07Layouts\x12_\n\nShowLayout\x12\x1f.dwd.admin.v1.ShowLayoutRequest\x1a\x18.dwd.admin.v1.LayoutView\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/layout\x12g\n\nPlanLayout\x12\x1f.dwd.admin.v1.PlanLayoutRequest\x1a\x18.dwd.admin.v1.LayoutPlan\"\x1e\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/layout:plan:\x01*\x12j\n\x0b\x41pplyLayout\x12 .dwd.admin.v1.ApplyLayoutRequest\x1a\x18.dwd.admin.v1.LayoutPlan\"\x1f\x82\xd3\xe4\x93\x02\x19\"\x14/api/v1/layout:apply:\x01*\x12}\n\x10\x44ropStagedLayout\x12%.dwd.admin.v1.DropStagedLayoutRequest\x1a#.dwd.admin.v1.DropStagedLayoutReply\"\x1d\x82\xd3\xe4\x93\x02\x17*\x15/api/v1/layout/staged\x12\x7f\n\x12SetLayoutAutomatic\x12\'.dwd.admin.v1.SetLayoutAutomaticRequest\x1a%.dwd.admin.v1.SetLayoutAutomaticReply\"\x19\x82\xd3\xe4\x93\x02\x13\x32\x0e/api/v1/layout:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/layout.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"$\n\x11ShowLayoutRequest\x12\x0f\n\x07profile\x18\x01 \x01(\t\"\x94\x02\n\nLayoutView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x12\n\npartitions\x18\x02 \x01(\r\x12\r\n\x05width\x18\x03 \x01(\r\x12\x11\n\tautomatic\x18\x04 \x01(\x08\x12\x0f\n\x07profile\x18\x05 \x01(\t\x12\x11\n\tfragments\x18\x06 \x01(\r\x12/\n\x07\x64\x65vices\x18\x07 \x03(\x0b\x32\x1e.dwd.admin.v1.LayoutDeviceView\x12-\n\x06\x65pochs\x18\x08 \x03(\x0b\x32\x1d.dwd.admin.v1.LayoutEpochView\x12.\n\x06staged\x18\t \x01(\x0b\x32\x1e.dwd.admin.v1.StagedLayoutView\x12\r\n\x05\x62ytes\x18\n \x01(\x04\"\xd1\x01\n\x10LayoutDeviceView\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x0c\n\x04rack\x18\x05 \x01(\t\x12\x0e\n\x06weight\x18\x06 \x01(\x04\x12\r\n\x05slots\x18\x07 \x01(\x04\x12\x15\n\rshare_percent\x18\x08 \x01(\x01\x12\x16\n\x0ewanted_percent\x18\t \x01(\x01\x12\x13\n\x0boff_percent\x18\n \x01(\x01\x12\r\n\x05state\x18\x0b \x01(\t\"|\n\x0fLayoutEpochView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x17\n\x0f\x61pplied_unix_ms\x18\x02 \x01(\x03\x12\x0e\n\x06\x62locks\x18\x03 \x01(\x04\x12\x0f\n\x07retired\x18\x04 \x01(\x08\x12\x0f\n\x07\x64\x65vices\x18\x05 \x01(\r\x12\x0f\n\x07\x63ounted\x18\x06 \x01(\x08\"G\n\x10StagedLayoutView\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x0c\n\x04hash\x18\x02 \x01(\t\x12\x16\n\x0estaged_unix_ms\x18\x03 \x01(\x03\"\xd1\x01\n\x11PlanLayoutRequest\x12*\n\tadd_nodes\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.AddedNode\x12\x14\n\x0cremove_nodes\x18\x02 \x03(\t\x12\x16\n\x0eremove_devices\x18\x03 \x03(\t\x12+\n\x07weights\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.DeviceWeight\x12\x0e\n\x06revert\x18\x05 \x01(\x08\x12\x14\n\x0crevert_epoch\x18\x06 \x01(\x04\x12\x0f\n\x07\x64ry_run\x18\x07 \x01(\x08\"V\n\tAddedNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0c\n\x04rack\x18\x03 \x01(\t\x12\x0e\n\x06weight\x18\x04 \x01(\x04\x12\x0f\n\x07\x64\x65vices\x18\x05 \x01(\r\".\n\x0c\x44\x65viceWeight\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0e\n\x06weight\x18\x02 \x01(\x04\"\xfe\x02\n\nLayoutPlan\x12\r\n\x05\x65poch\x18\x01 \x01(\x04\x12\x12\n\nfrom_epoch\x18\x02 \x01(\x04\x12\x12\n\npartitions\x18\x03 \x01(\r\x12\x0f\n\x07\x63hanges\x18\x04 \x01(\x08\x12\x0f\n\x07what_if\x18\x05 \x01(\x08\x12\x0c\n\x04hash\x18\x06 \x01(\t\x12\x33\n\x07\x64\x65vices\x18\x07 \x03(\x0b\x32\".dwd.admin.v1.LayoutDeviceMovement\x12\x13\n\x0bmoved_bytes\x18\x08 \x01(\x04\x12\x13\n\x0bleast_bytes\x18\t \x01(\x04\x12\x14\n\x0cstored_bytes\x18\n \x01(\x04\x12\x13\n\x0bmoved_slots\x18\x0b \x01(\x04\x12/\n\tsurvivals\x18\x0c \x03(\x0b\x32\x1c.dwd.admin.v1.LayoutSurvival\x12\x10\n\x08warnings\x18\r \x03(\t\x12\x10\n\x08refusals\x18\x0e \x03(\t\x12\x0f\n\x07\x61pplied\x18\x0f \x01(\x08\x12\x19\n\x11\x65stimated_seconds\x18\x10 \x01(\x01\"\xd2\x01\n\x14LayoutDeviceMovement\x12\x0e\n\x06\x64\x65vice\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x11\n\tnode_name\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\x12\x15\n\rweight_before\x18\x05 \x01(\x04\x12\x14\n\x0cweight_after\x18\x06 \x01(\x04\x12\x14\n\x0cslots_before\x18\x07 \x01(\x04\x12\x13\n\x0bslots_after\x18\x08 \x01(\x04\x12\x10\n\x08\x62ytes_in\x18\t \x01(\x04\x12\x11\n\tbytes_out\x18\n \x01(\x04\"\xf8\x01\n\x0eLayoutSurvival\x12\x0f\n\x07profile\x18\x01 \x01(\t\x12\x10\n\x08promised\x18\x02 \x01(\r\x12\x12\n\ndata_bytes\x18\x03 \x01(\x04\x12*\n\x06\x62\x65\x66ore\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12*\n\x06\x64uring\x18\x05 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12)\n\x05\x61\x66ter\x18\x06 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\x12,\n\x08\x61t_worst\x18\x07 \x01(\x0b\x32\x1a.dwd.admin.v1.LayoutLosses\"L\n\x0cLayoutLosses\x12\r\n\x05zones\x18\x01 \x01(\r\x12\r\n\x05racks\x18\x02 \x01(\r\x12\r\n\x05nodes\x18\x03 \x01(\r\x12\x0f\n\x07\x64\x65vices\x18\x04 \x01(\r\"1\n\x12\x41pplyLayoutRequest\x12\x0c\n\x04hash\x18\x01 \x01(\t\x12\r\n\x05\x66orce\x18\x02 \x01(\x08\"\x19\n\x17\x44ropStagedLayoutRequest\"(\n\x15\x44ropStagedLayoutReply\x12\x0f\n\x07\x65xisted\x18\x01 \x01(\x08\".\n\x19SetLayoutAutomaticRequest\x12\x11\n\tautomatic\x18\x01 \x01(\x08\",\n\x17SetLayoutAutomaticReply\x12\x11\n\tautomatic\x18\x01 \x01(\x08\x32\xf2\x04\n\x07Layouts\x12h\n\nShowLayout\x12\x1f.dwd.admin.v1.ShowLayoutRequest\x1a\x18.dwd.admin.v1.LayoutView\"\x1f\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/layout\x12q\n\nPlanLayout\x12\x1f.dwd.admin.v1.PlanLayoutRequest\x1a\x18.dwd.admin.v1.LayoutPlan\"(\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x18\"\x13/api/v1/layout:plan:\x01*\x12t\n\x0b\x41pplyLayout\x12 .dwd.admin.v1.ApplyLayoutRequest\x1a\x18.dwd.admin.v1.LayoutPlan\")\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x19\"\x14/api/v1/layout:apply:\x01*\x12\x87\x01\n\x10\x44ropStagedLayout\x12%.dwd.admin.v1.DropStagedLayoutRequest\x1a#.dwd.admin.v1.DropStagedLayoutReply\"\'\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x17*\x15/api/v1/layout/staged\x12\x89\x01\n\x12SetLayoutAutomatic\x12\'.dwd.admin.v1.SetLayoutAutomaticRequest\x1a%.dwd.admin.v1.SetLayoutAutomaticReply\"#\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x13\x32\x0e/api/v1/layout:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,49 +34,49 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.layout_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LAYOUTS'].methods_by_name['ShowLayout']._loaded_options = None
-  _globals['_LAYOUTS'].methods_by_name['ShowLayout']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/layout'
+  _globals['_LAYOUTS'].methods_by_name['ShowLayout']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\020\022\016/api/v1/layout'
   _globals['_LAYOUTS'].methods_by_name['PlanLayout']._loaded_options = None
-  _globals['_LAYOUTS'].methods_by_name['PlanLayout']._serialized_options = b'\202\323\344\223\002\030\"\023/api/v1/layout:plan:\001*'
+  _globals['_LAYOUTS'].methods_by_name['PlanLayout']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\030\"\023/api/v1/layout:plan:\001*'
   _globals['_LAYOUTS'].methods_by_name['ApplyLayout']._loaded_options = None
-  _globals['_LAYOUTS'].methods_by_name['ApplyLayout']._serialized_options = b'\202\323\344\223\002\031\"\024/api/v1/layout:apply:\001*'
+  _globals['_LAYOUTS'].methods_by_name['ApplyLayout']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\031\"\024/api/v1/layout:apply:\001*'
   _globals['_LAYOUTS'].methods_by_name['DropStagedLayout']._loaded_options = None
-  _globals['_LAYOUTS'].methods_by_name['DropStagedLayout']._serialized_options = b'\202\323\344\223\002\027*\025/api/v1/layout/staged'
+  _globals['_LAYOUTS'].methods_by_name['DropStagedLayout']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\027*\025/api/v1/layout/staged'
   _globals['_LAYOUTS'].methods_by_name['SetLayoutAutomatic']._loaded_options = None
-  _globals['_LAYOUTS'].methods_by_name['SetLayoutAutomatic']._serialized_options = b'\202\323\344\223\002\0232\016/api/v1/layout:\001*'
-  _globals['_SHOWLAYOUTREQUEST']._serialized_start=73
-  _globals['_SHOWLAYOUTREQUEST']._serialized_end=109
-  _globals['_LAYOUTVIEW']._serialized_start=112
-  _globals['_LAYOUTVIEW']._serialized_end=388
-  _globals['_LAYOUTDEVICEVIEW']._serialized_start=391
-  _globals['_LAYOUTDEVICEVIEW']._serialized_end=600
-  _globals['_LAYOUTEPOCHVIEW']._serialized_start=602
-  _globals['_LAYOUTEPOCHVIEW']._serialized_end=726
-  _globals['_STAGEDLAYOUTVIEW']._serialized_start=728
-  _globals['_STAGEDLAYOUTVIEW']._serialized_end=799
-  _globals['_PLANLAYOUTREQUEST']._serialized_start=802
-  _globals['_PLANLAYOUTREQUEST']._serialized_end=1011
-  _globals['_ADDEDNODE']._serialized_start=1013
-  _globals['_ADDEDNODE']._serialized_end=1099
-  _globals['_DEVICEWEIGHT']._serialized_start=1101
-  _globals['_DEVICEWEIGHT']._serialized_end=1147
-  _globals['_LAYOUTPLAN']._serialized_start=1150
-  _globals['_LAYOUTPLAN']._serialized_end=1532
-  _globals['_LAYOUTDEVICEMOVEMENT']._serialized_start=1535
-  _globals['_LAYOUTDEVICEMOVEMENT']._serialized_end=1745
-  _globals['_LAYOUTSURVIVAL']._serialized_start=1748
-  _globals['_LAYOUTSURVIVAL']._serialized_end=1996
-  _globals['_LAYOUTLOSSES']._serialized_start=1998
-  _globals['_LAYOUTLOSSES']._serialized_end=2074
-  _globals['_APPLYLAYOUTREQUEST']._serialized_start=2076
-  _globals['_APPLYLAYOUTREQUEST']._serialized_end=2125
-  _globals['_DROPSTAGEDLAYOUTREQUEST']._serialized_start=2127
-  _globals['_DROPSTAGEDLAYOUTREQUEST']._serialized_end=2152
-  _globals['_DROPSTAGEDLAYOUTREPLY']._serialized_start=2154
-  _globals['_DROPSTAGEDLAYOUTREPLY']._serialized_end=2194
-  _globals['_SETLAYOUTAUTOMATICREQUEST']._serialized_start=2196
-  _globals['_SETLAYOUTAUTOMATICREQUEST']._serialized_end=2242
-  _globals['_SETLAYOUTAUTOMATICREPLY']._serialized_start=2244
-  _globals['_SETLAYOUTAUTOMATICREPLY']._serialized_end=2288
-  _globals['_LAYOUTS']._serialized_start=2291
-  _globals['_LAYOUTS']._serialized_end=2866
+  _globals['_LAYOUTS'].methods_by_name['SetLayoutAutomatic']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\0232\016/api/v1/layout:\001*'
+  _globals['_SHOWLAYOUTREQUEST']._serialized_start=101
+  _globals['_SHOWLAYOUTREQUEST']._serialized_end=137
+  _globals['_LAYOUTVIEW']._serialized_start=140
+  _globals['_LAYOUTVIEW']._serialized_end=416
+  _globals['_LAYOUTDEVICEVIEW']._serialized_start=419
+  _globals['_LAYOUTDEVICEVIEW']._serialized_end=628
+  _globals['_LAYOUTEPOCHVIEW']._serialized_start=630
+  _globals['_LAYOUTEPOCHVIEW']._serialized_end=754
+  _globals['_STAGEDLAYOUTVIEW']._serialized_start=756
+  _globals['_STAGEDLAYOUTVIEW']._serialized_end=827
+  _globals['_PLANLAYOUTREQUEST']._serialized_start=830
+  _globals['_PLANLAYOUTREQUEST']._serialized_end=1039
+  _globals['_ADDEDNODE']._serialized_start=1041
+  _globals['_ADDEDNODE']._serialized_end=1127
+  _globals['_DEVICEWEIGHT']._serialized_start=1129
+  _globals['_DEVICEWEIGHT']._serialized_end=1175
+  _globals['_LAYOUTPLAN']._serialized_start=1178
+  _globals['_LAYOUTPLAN']._serialized_end=1560
+  _globals['_LAYOUTDEVICEMOVEMENT']._serialized_start=1563
+  _globals['_LAYOUTDEVICEMOVEMENT']._serialized_end=1773
+  _globals['_LAYOUTSURVIVAL']._serialized_start=1776
+  _globals['_LAYOUTSURVIVAL']._serialized_end=2024
+  _globals['_LAYOUTLOSSES']._serialized_start=2026
+  _globals['_LAYOUTLOSSES']._serialized_end=2102
+  _globals['_APPLYLAYOUTREQUEST']._serialized_start=2104
+  _globals['_APPLYLAYOUTREQUEST']._serialized_end=2153
+  _globals['_DROPSTAGEDLAYOUTREQUEST']._serialized_start=2155
+  _globals['_DROPSTAGEDLAYOUTREQUEST']._serialized_end=2180
+  _globals['_DROPSTAGEDLAYOUTREPLY']._serialized_start=2182
+  _globals['_DROPSTAGEDLAYOUTREPLY']._serialized_end=2222
+  _globals['_SETLAYOUTAUTOMATICREQUEST']._serialized_start=2224
+  _globals['_SETLAYOUTAUTOMATICREQUEST']._serialized_end=2270
+  _globals['_SETLAYOUTAUTOMATICREPLY']._serialized_start=2272
+  _globals['_SETLAYOUTAUTOMATICREPLY']._serialized_end=2316
+  _globals['_LAYOUTS']._serialized_start=2319
+  _globals['_LAYOUTS']._serialized_end=2945
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/ldap.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe3\x01\n\x0cLdapSettings\x12\x0f\n\x07servers\x18\x01 \x03(\t\x12\x0f\n\x07\x62ind_dn\x18\x02 \x01(\t\x12\x11\n\tuser_base\x18\x03 \x01(\t\x12\x12\n\ngroup_base\x18\x04 \x01(\t\x12\x13\n\x0buser_filter\x18\x05 \x01(\t\x12\x17\n\x0flogin_attribute\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x11\n\tplaintext\x18\x08 \x01(\x08\x12\x14\n\x0csync_seconds\x18\t \x01(\r\x12\x10\n\x08policies\x18\n \x03(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\"\xfe\x01\n\nLdapStatus\x12\x12\n\nconfigured\x18\x01 \x01(\x08\x12,\n\x08settings\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x16\n\x0erules_outdated\x18\x04 \x01(\x08\x12\x12\n\nsync_error\x18\x05 \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x32\n\x0cmoved_groups\x18\x08 \x03(\x0b\x32\x1c.dwd.admin.v1.LdapMovedGroup\x12\x0e\n\x06sha256\x18\t \x01(\t\"/\n\x0eLdapMovedGroup\x12\x11\n\tmapped_dn\x18\x01 \x01(\t\x12\n\n\x02\x64n\x18\x02 \x01(\t\"\x10\n\x0eGetLdapRequest\"\xb4\x01\n\x0eSetLdapRequest\x12,\n\x08settings\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\x13\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01\x12\x0e\n\x06verify\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_secret\x18\x04 \x01(\x08\x12\x0e\n\x06rebind\x18\x05 \x03(\t\x12\x15\n\rverify_groups\x18\x06 \x03(\t\x12\x13\n\x0bseen_sha256\x18\x07 \x01(\t\"\x13\n\x11\x44\x65leteLdapRequest\"%\n\x14SetLdapSignOnRequest\x12\r\n\x05rules\x18\x01 \x03(\t\"D\n\x0fTestLdapRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01H\x00\x88\x01\x01\x42\t\n\x07_secret\"8\n\x08LdapStep\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\t\"G\n\rTestLdapReply\x12%\n\x05steps\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.LdapStep\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x32\xf0\x03\n\x04Ldap\x12W\n\x07GetLdap\x12\x1c.dwd.admin.v1.GetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/ldap\x12Z\n\x07SetLdap\x12\x1c.dwd.admin.v1.SetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x17\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/ldap:\x01*\x12]\n\nDeleteLdap\x12\x1f.dwd.admin.v1.DeleteLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x14\x82\xd3\xe4\x93\x02\x0e*\x0c/api/v1/ldap\x12n\n\rSetLdapSignOn\x12\".dwd.admin.v1.SetLdapSignOnRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1f\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/ldap/sign-on:\x01*\x12\x64\n\x08TestLdap\x12\x1d.dwd.admin.v1.TestLdapRequest\x1a\x1b.dwd.admin.v1.TestLdapReply\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/ldap:test:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/ldap.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xe3\x01\n\x0cLdapSettings\x12\x0f\n\x07servers\x18\x01 \x03(\t\x12\x0f\n\x07\x62ind_dn\x18\x02 \x01(\t\x12\x11\n\tuser_base\x18\x03 \x01(\t\x12\x12\n\ngroup_base\x18\x04 \x01(\t\x12\x13\n\x0buser_filter\x18\x05 \x01(\t\x12\x17\n\x0flogin_attribute\x18\x06 \x01(\t\x12\x11\n\tauthority\x18\x07 \x01(\t\x12\x11\n\tplaintext\x18\x08 \x01(\x08\x12\x14\n\x0csync_seconds\x18\t \x01(\r\x12\x10\n\x08policies\x18\n \x03(\t\x12\x0e\n\x06groups\x18\x0b \x03(\t\"\xfe\x01\n\nLdapStatus\x12\x12\n\nconfigured\x18\x01 \x01(\x08\x12,\n\x08settings\x18\x02 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\r\n\x05rules\x18\x03 \x03(\t\x12\x16\n\x0erules_outdated\x18\x04 \x01(\x08\x12\x12\n\nsync_error\x18\x05 \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08warnings\x18\x07 \x03(\t\x12\x32\n\x0cmoved_groups\x18\x08 \x03(\x0b\x32\x1c.dwd.admin.v1.LdapMovedGroup\x12\x0e\n\x06sha256\x18\t \x01(\t\"/\n\x0eLdapMovedGroup\x12\x11\n\tmapped_dn\x18\x01 \x01(\t\x12\n\n\x02\x64n\x18\x02 \x01(\t\"\x10\n\x0eGetLdapRequest\"\xb4\x01\n\x0eSetLdapRequest\x12,\n\x08settings\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.LdapSettings\x12\x13\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01\x12\x0e\n\x06verify\x18\x03 \x01(\x08\x12\x13\n\x0bkeep_secret\x18\x04 \x01(\x08\x12\x0e\n\x06rebind\x18\x05 \x03(\t\x12\x15\n\rverify_groups\x18\x06 \x03(\t\x12\x13\n\x0bseen_sha256\x18\x07 \x01(\t\"\x13\n\x11\x44\x65leteLdapRequest\"%\n\x14SetLdapSignOnRequest\x12\r\n\x05rules\x18\x01 \x03(\t\"D\n\x0fTestLdapRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x18\n\x06secret\x18\x02 \x01(\tB\x03\x80\x01\x01H\x00\x88\x01\x01\x42\t\n\x07_secret\"8\n\x08LdapStep\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06result\x18\x02 \x01(\t\x12\x0e\n\x06\x64\x65tail\x18\x03 \x01(\t\"G\n\rTestLdapReply\x12%\n\x05steps\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.LdapStep\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x32\x95\x04\n\x04Ldap\x12^\n\x07GetLdap\x12\x1c.dwd.admin.v1.GetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1b\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x0e\x12\x0c/api/v1/ldap\x12\x61\n\x07SetLdap\x12\x1c.dwd.admin.v1.SetLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1e\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/ldap:\x01*\x12\x64\n\nDeleteLdap\x12\x1f.dwd.admin.v1.DeleteLdapRequest\x1a\x18.dwd.admin.v1.LdapStatus\"\x1b\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x0e*\x0c/api/v1/ldap\x12u\n\rSetLdapSignOn\x12\".dwd.admin.v1.SetLdapSignOnRequest\x1a\x18.dwd.admin.v1.LdapStatus\"&\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x19\x1a\x14/api/v1/ldap/sign-on:\x01*\x12m\n\x08TestLdap\x12\x1d.dwd.admin.v1.TestLdapRequest\x1a\x1b.dwd.admin.v1.TestLdapReply\"%\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/ldap:test:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,35 +38,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TESTLDAPREQUEST'].fields_by_name['secret']._loaded_options = None
   _globals['_TESTLDAPREQUEST'].fields_by_name['secret']._serialized_options = b'\200\001\001'
   _globals['_LDAP'].methods_by_name['GetLdap']._loaded_options = None
-  _globals['_LDAP'].methods_by_name['GetLdap']._serialized_options = b'\202\323\344\223\002\016\022\014/api/v1/ldap'
+  _globals['_LDAP'].methods_by_name['GetLdap']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\016\022\014/api/v1/ldap'
   _globals['_LDAP'].methods_by_name['SetLdap']._loaded_options = None
-  _globals['_LDAP'].methods_by_name['SetLdap']._serialized_options = b'\202\323\344\223\002\021\032\014/api/v1/ldap:\001*'
+  _globals['_LDAP'].methods_by_name['SetLdap']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\021\032\014/api/v1/ldap:\001*'
   _globals['_LDAP'].methods_by_name['DeleteLdap']._loaded_options = None
-  _globals['_LDAP'].methods_by_name['DeleteLdap']._serialized_options = b'\202\323\344\223\002\016*\014/api/v1/ldap'
+  _globals['_LDAP'].methods_by_name['DeleteLdap']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\016*\014/api/v1/ldap'
   _globals['_LDAP'].methods_by_name['SetLdapSignOn']._loaded_options = None
-  _globals['_LDAP'].methods_by_name['SetLdapSignOn']._serialized_options = b'\202\323\344\223\002\031\032\024/api/v1/ldap/sign-on:\001*'
+  _globals['_LDAP'].methods_by_name['SetLdapSignOn']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\031\032\024/api/v1/ldap/sign-on:\001*'
   _globals['_LDAP'].methods_by_name['TestLdap']._loaded_options = None
-  _globals['_LDAP'].methods_by_name['TestLdap']._serialized_options = b'\202\323\344\223\002\026\"\021/api/v1/ldap:test:\001*'
-  _globals['_LDAPSETTINGS']._serialized_start=72
-  _globals['_LDAPSETTINGS']._serialized_end=299
-  _globals['_LDAPSTATUS']._serialized_start=302
-  _globals['_LDAPSTATUS']._serialized_end=556
-  _globals['_LDAPMOVEDGROUP']._serialized_start=558
-  _globals['_LDAPMOVEDGROUP']._serialized_end=605
-  _globals['_GETLDAPREQUEST']._serialized_start=607
-  _globals['_GETLDAPREQUEST']._serialized_end=623
-  _globals['_SETLDAPREQUEST']._serialized_start=626
-  _globals['_SETLDAPREQUEST']._serialized_end=806
-  _globals['_DELETELDAPREQUEST']._serialized_start=808
-  _globals['_DELETELDAPREQUEST']._serialized_end=827
-  _globals['_SETLDAPSIGNONREQUEST']._serialized_start=829
-  _globals['_SETLDAPSIGNONREQUEST']._serialized_end=866
-  _globals['_TESTLDAPREQUEST']._serialized_start=868
-  _globals['_TESTLDAPREQUEST']._serialized_end=936
-  _globals['_LDAPSTEP']._serialized_start=938
-  _globals['_LDAPSTEP']._serialized_end=994
-  _globals['_TESTLDAPREPLY']._serialized_start=996
-  _globals['_TESTLDAPREPLY']._serialized_end=1067
-  _globals['_LDAP']._serialized_start=1070
-  _globals['_LDAP']._serialized_end=1566
+  _globals['_LDAP'].methods_by_name['TestLdap']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\026\"\021/api/v1/ldap:test:\001*'
+  _globals['_LDAPSETTINGS']._serialized_start=100
+  _globals['_LDAPSETTINGS']._serialized_end=327
+  _globals['_LDAPSTATUS']._serialized_start=330
+  _globals['_LDAPSTATUS']._serialized_end=584
+  _globals['_LDAPMOVEDGROUP']._serialized_start=586
+  _globals['_LDAPMOVEDGROUP']._serialized_end=633
+  _globals['_GETLDAPREQUEST']._serialized_start=635
+  _globals['_GETLDAPREQUEST']._serialized_end=651
+  _globals['_SETLDAPREQUEST']._serialized_start=654
+  _globals['_SETLDAPREQUEST']._serialized_end=834
+  _globals['_DELETELDAPREQUEST']._serialized_start=836
+  _globals['_DELETELDAPREQUEST']._serialized_end=855
+  _globals['_SETLDAPSIGNONREQUEST']._serialized_start=857
+  _globals['_SETLDAPSIGNONREQUEST']._serialized_end=894
+  _globals['_TESTLDAPREQUEST']._serialized_start=896
+  _globals['_TESTLDAPREQUEST']._serialized_end=964
+  _globals['_LDAPSTEP']._serialized_start=966
+  _globals['_LDAPSTEP']._serialized_end=1022
+  _globals['_TESTLDAPREPLY']._serialized_start=1024
+  _globals['_TESTLDAPREPLY']._serialized_end=1095
+  _globals['_LDAP']._serialized_start=1098
+  _globals['_LDAP']._serialized_end=1631
 # @@protoc_insertion_point(module_scope)

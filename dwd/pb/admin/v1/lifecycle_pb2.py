@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/lifecycle.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x1b\n\x19ListStorageClassesRequest\"s\n\x0cStorageClass\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\x11\n\tstored_as\x18\x03 \x01(\t\x12\x10\n\x08overhead\x18\x04 \x01(\x01\x12\x10\n\x08survives\x18\x05 \x01(\r\x12\r\n\x05\x64\x65pot\x18\x06 \x01(\t\"X\n\x17ListStorageClassesReply\x12+\n\x07\x63lasses\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.StorageClass\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\\\n\x16SetStorageClassRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\r\n\x05\x64\x65pot\x18\x03 \x01(\t\x12\x14\n\x0cremote_class\x18\x04 \x01(\t\"E\n\x10ShowQuotaRequest\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_regions\x18\x03 \x01(\x08\"\x84\x01\n\x0fSetQuotaRequest\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\x05\x62ytes\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x14\n\x07objects\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x13\n\x0b\x61ll_regions\x18\x05 \x01(\x08\x42\x08\n\x06_bytesB\n\n\x08_objects\"\xc9\x01\n\tQuotaInfo\x12\r\n\x05\x62ytes\x18\x01 \x01(\x03\x12\x0f\n\x07objects\x18\x02 \x01(\x03\x12\x12\n\nused_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cused_objects\x18\x04 \x01(\x03\x12\x1e\n\x11uncounted_buckets\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\"\n\x15\x61lso_over_all_regions\x18\x06 \x01(\x08H\x01\x88\x01\x01\x42\x14\n\x12_uncounted_bucketsB\x18\n\x16_also_over_all_regions\"F\n\x14ShowLifecycleRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07preview\x18\x02 \x01(\x08\x12\r\n\x05limit\x18\x03 \x01(\r\";\n\rLifecycleRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\r\n\x05words\x18\x03 \x01(\t\"Q\n\rLifecyclePass\x12\r\n\x05group\x18\x01 \x01(\x04\x12\x15\n\ras_of_unix_ms\x18\x02 \x01(\x03\x12\r\n\x05\x65nded\x18\x03 \x01(\x08\x12\x0b\n\x03key\x18\x04 \x01(\t\"\x7f\n\x0fLifecycleComing\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x03\x12\x0e\n\x06\x61\x63tion\x18\x04 \x01(\t\x12\x0c\n\x04rule\x18\x05 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x06 \x01(\x03\x12\r\n\x05stays\x18\x07 \x01(\x08\"\xf6\x01\n\x12ShowLifecycleReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12*\n\x05rules\x18\x02 \x03(\x0b\x32\x1b.dwd.admin.v1.LifecycleRule\x12+\n\x06passes\x18\x03 \x03(\x0b\x32\x1b.dwd.admin.v1.LifecyclePass\x12\x13\n\x0b\x64\x61y_seconds\x18\x04 \x01(\x01\x12\x14\n\x0cnext_unix_ms\x18\x05 \x01(\x03\x12-\n\x06\x63oming\x18\x06 \x03(\x0b\x32\x1d.dwd.admin.v1.LifecycleComing\x12\x0f\n\x07scanned\x18\x07 \x01(\x03\x12\x0c\n\x04more\x18\x08 \x01(\x08\")\n\x16SetLifecycleDayRequest\x12\x0f\n\x07seconds\x18\x01 \x01(\r\"\x16\n\x14SetLifecycleDayReply2\xff\x05\n\tLifecycle\x12\x81\x01\n\rShowLifecycle\x12\".dwd.admin.v1.ShowLifecycleRequest\x1a .dwd.admin.v1.ShowLifecycleReply\"*\x82\xd3\xe4\x93\x02$\x12\"/api/v1/buckets/{bucket}/lifecycle\x12}\n\x0fSetLifecycleDay\x12$.dwd.admin.v1.SetLifecycleDayRequest\x1a\".dwd.admin.v1.SetLifecycleDayReply\" \x82\xd3\xe4\x93\x02\x1a\x1a\x15/api/v1/lifecycle-day:\x01*\x12\x85\x01\n\x12ListStorageClasses\x12\'.dwd.admin.v1.ListStorageClassesRequest\x1a%.dwd.admin.v1.ListStorageClassesReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/storage-classes\x12\x89\x01\n\x0fSetStorageClass\x12$.dwd.admin.v1.SetStorageClassRequest\x1a%.dwd.admin.v1.ListStorageClassesReply\")\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/storage-classes/{name}:\x01*\x12l\n\tShowQuota\x12\x1e.dwd.admin.v1.ShowQuotaRequest\x1a\x17.dwd.admin.v1.QuotaInfo\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/quotas/{holder}/{name}\x12m\n\x08SetQuota\x12\x1d.dwd.admin.v1.SetQuotaRequest\x1a\x17.dwd.admin.v1.QuotaInfo\")\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/quotas/{holder}/{name}:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/lifecycle.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x1b\n\x19ListStorageClassesRequest\"s\n\x0cStorageClass\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\x11\n\tstored_as\x18\x03 \x01(\t\x12\x10\n\x08overhead\x18\x04 \x01(\x01\x12\x10\n\x08survives\x18\x05 \x01(\r\x12\r\n\x05\x64\x65pot\x18\x06 \x01(\t\"X\n\x17ListStorageClassesReply\x12+\n\x07\x63lasses\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.StorageClass\x12\x10\n\x08warnings\x18\x02 \x03(\t\"\\\n\x16SetStorageClassRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\r\n\x05\x64\x65pot\x18\x03 \x01(\t\x12\x14\n\x0cremote_class\x18\x04 \x01(\t\"E\n\x10ShowQuotaRequest\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x13\n\x0b\x61ll_regions\x18\x03 \x01(\x08\"\x84\x01\n\x0fSetQuotaRequest\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x12\n\x05\x62ytes\x18\x03 \x01(\x03H\x00\x88\x01\x01\x12\x14\n\x07objects\x18\x04 \x01(\x03H\x01\x88\x01\x01\x12\x13\n\x0b\x61ll_regions\x18\x05 \x01(\x08\x42\x08\n\x06_bytesB\n\n\x08_objects\"\xc9\x01\n\tQuotaInfo\x12\r\n\x05\x62ytes\x18\x01 \x01(\x03\x12\x0f\n\x07objects\x18\x02 \x01(\x03\x12\x12\n\nused_bytes\x18\x03 \x01(\x03\x12\x14\n\x0cused_objects\x18\x04 \x01(\x03\x12\x1e\n\x11uncounted_buckets\x18\x05 \x01(\rH\x00\x88\x01\x01\x12\"\n\x15\x61lso_over_all_regions\x18\x06 \x01(\x08H\x01\x88\x01\x01\x42\x14\n\x12_uncounted_bucketsB\x18\n\x16_also_over_all_regions\"F\n\x14ShowLifecycleRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07preview\x18\x02 \x01(\x08\x12\r\n\x05limit\x18\x03 \x01(\r\";\n\rLifecycleRule\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12\r\n\x05words\x18\x03 \x01(\t\"Q\n\rLifecyclePass\x12\r\n\x05group\x18\x01 \x01(\x04\x12\x15\n\ras_of_unix_ms\x18\x02 \x01(\x03\x12\r\n\x05\x65nded\x18\x03 \x01(\x08\x12\x0b\n\x03key\x18\x04 \x01(\t\"\x7f\n\x0fLifecycleComing\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07version\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x03\x12\x0e\n\x06\x61\x63tion\x18\x04 \x01(\t\x12\x0c\n\x04rule\x18\x05 \x01(\t\x12\x13\n\x0b\x64ue_unix_ms\x18\x06 \x01(\x03\x12\r\n\x05stays\x18\x07 \x01(\x08\"\xf6\x01\n\x12ShowLifecycleReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12*\n\x05rules\x18\x02 \x03(\x0b\x32\x1b.dwd.admin.v1.LifecycleRule\x12+\n\x06passes\x18\x03 \x03(\x0b\x32\x1b.dwd.admin.v1.LifecyclePass\x12\x13\n\x0b\x64\x61y_seconds\x18\x04 \x01(\x01\x12\x14\n\x0cnext_unix_ms\x18\x05 \x01(\x03\x12-\n\x06\x63oming\x18\x06 \x03(\x0b\x32\x1d.dwd.admin.v1.LifecycleComing\x12\x0f\n\x07scanned\x18\x07 \x01(\x03\x12\x0c\n\x04more\x18\x08 \x01(\x08\")\n\x16SetLifecycleDayRequest\x12\x0f\n\x07seconds\x18\x01 \x01(\r\"\x16\n\x14SetLifecycleDayReply2\xb3\x06\n\tLifecycle\x12\x88\x01\n\rShowLifecycle\x12\".dwd.admin.v1.ShowLifecycleRequest\x1a .dwd.admin.v1.ShowLifecycleReply\"1\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02$\x12\"/api/v1/buckets/{bucket}/lifecycle\x12\x87\x01\n\x0fSetLifecycleDay\x12$.dwd.admin.v1.SetLifecycleDayRequest\x1a\".dwd.admin.v1.SetLifecycleDayReply\"*\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x02\x82\xd3\xe4\x93\x02\x1a\x1a\x15/api/v1/lifecycle-day:\x01*\x12\x8c\x01\n\x12ListStorageClasses\x12\'.dwd.admin.v1.ListStorageClassesRequest\x1a%.dwd.admin.v1.ListStorageClassesReply\"&\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/storage-classes\x12\x93\x01\n\x0fSetStorageClass\x12$.dwd.admin.v1.SetStorageClassRequest\x1a%.dwd.admin.v1.ListStorageClassesReply\"3\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/storage-classes/{name}:\x01*\x12s\n\tShowQuota\x12\x1e.dwd.admin.v1.ShowQuotaRequest\x1a\x17.dwd.admin.v1.QuotaInfo\"-\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/quotas/{holder}/{name}\x12w\n\x08SetQuota\x12\x1d.dwd.admin.v1.SetQuotaRequest\x1a\x17.dwd.admin.v1.QuotaInfo\"3\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02#\x1a\x1e/api/v1/quotas/{holder}/{name}:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,45 +34,45 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.lifecycle_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LIFECYCLE'].methods_by_name['ShowLifecycle']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['ShowLifecycle']._serialized_options = b'\202\323\344\223\002$\022\"/api/v1/buckets/{bucket}/lifecycle'
+  _globals['_LIFECYCLE'].methods_by_name['ShowLifecycle']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002$\022\"/api/v1/buckets/{bucket}/lifecycle'
   _globals['_LIFECYCLE'].methods_by_name['SetLifecycleDay']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['SetLifecycleDay']._serialized_options = b'\202\323\344\223\002\032\032\025/api/v1/lifecycle-day:\001*'
+  _globals['_LIFECYCLE'].methods_by_name['SetLifecycleDay']._serialized_options = b'\212\265\030\006\n\002\002\0030\002\202\323\344\223\002\032\032\025/api/v1/lifecycle-day:\001*'
   _globals['_LIFECYCLE'].methods_by_name['ListStorageClasses']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['ListStorageClasses']._serialized_options = b'\202\323\344\223\002\031\022\027/api/v1/storage-classes'
+  _globals['_LIFECYCLE'].methods_by_name['ListStorageClasses']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\031\022\027/api/v1/storage-classes'
   _globals['_LIFECYCLE'].methods_by_name['SetStorageClass']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['SetStorageClass']._serialized_options = b'\202\323\344\223\002#\032\036/api/v1/storage-classes/{name}:\001*'
+  _globals['_LIFECYCLE'].methods_by_name['SetStorageClass']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002#\032\036/api/v1/storage-classes/{name}:\001*'
   _globals['_LIFECYCLE'].methods_by_name['ShowQuota']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['ShowQuota']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/quotas/{holder}/{name}'
+  _globals['_LIFECYCLE'].methods_by_name['ShowQuota']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002 \022\036/api/v1/quotas/{holder}/{name}'
   _globals['_LIFECYCLE'].methods_by_name['SetQuota']._loaded_options = None
-  _globals['_LIFECYCLE'].methods_by_name['SetQuota']._serialized_options = b'\202\323\344\223\002#\032\036/api/v1/quotas/{holder}/{name}:\001*'
-  _globals['_LISTSTORAGECLASSESREQUEST']._serialized_start=76
-  _globals['_LISTSTORAGECLASSESREQUEST']._serialized_end=103
-  _globals['_STORAGECLASS']._serialized_start=105
-  _globals['_STORAGECLASS']._serialized_end=220
-  _globals['_LISTSTORAGECLASSESREPLY']._serialized_start=222
-  _globals['_LISTSTORAGECLASSESREPLY']._serialized_end=310
-  _globals['_SETSTORAGECLASSREQUEST']._serialized_start=312
-  _globals['_SETSTORAGECLASSREQUEST']._serialized_end=404
-  _globals['_SHOWQUOTAREQUEST']._serialized_start=406
-  _globals['_SHOWQUOTAREQUEST']._serialized_end=475
-  _globals['_SETQUOTAREQUEST']._serialized_start=478
-  _globals['_SETQUOTAREQUEST']._serialized_end=610
-  _globals['_QUOTAINFO']._serialized_start=613
-  _globals['_QUOTAINFO']._serialized_end=814
-  _globals['_SHOWLIFECYCLEREQUEST']._serialized_start=816
-  _globals['_SHOWLIFECYCLEREQUEST']._serialized_end=886
-  _globals['_LIFECYCLERULE']._serialized_start=888
-  _globals['_LIFECYCLERULE']._serialized_end=947
-  _globals['_LIFECYCLEPASS']._serialized_start=949
-  _globals['_LIFECYCLEPASS']._serialized_end=1030
-  _globals['_LIFECYCLECOMING']._serialized_start=1032
-  _globals['_LIFECYCLECOMING']._serialized_end=1159
-  _globals['_SHOWLIFECYCLEREPLY']._serialized_start=1162
-  _globals['_SHOWLIFECYCLEREPLY']._serialized_end=1408
-  _globals['_SETLIFECYCLEDAYREQUEST']._serialized_start=1410
-  _globals['_SETLIFECYCLEDAYREQUEST']._serialized_end=1451
-  _globals['_SETLIFECYCLEDAYREPLY']._serialized_start=1453
-  _globals['_SETLIFECYCLEDAYREPLY']._serialized_end=1475
-  _globals['_LIFECYCLE']._serialized_start=1478
-  _globals['_LIFECYCLE']._serialized_end=2245
+  _globals['_LIFECYCLE'].methods_by_name['SetQuota']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002#\032\036/api/v1/quotas/{holder}/{name}:\001*'
+  _globals['_LISTSTORAGECLASSESREQUEST']._serialized_start=104
+  _globals['_LISTSTORAGECLASSESREQUEST']._serialized_end=131
+  _globals['_STORAGECLASS']._serialized_start=133
+  _globals['_STORAGECLASS']._serialized_end=248
+  _globals['_LISTSTORAGECLASSESREPLY']._serialized_start=250
+  _globals['_LISTSTORAGECLASSESREPLY']._serialized_end=338
+  _globals['_SETSTORAGECLASSREQUEST']._serialized_start=340
+  _globals['_SETSTORAGECLASSREQUEST']._serialized_end=432
+  _globals['_SHOWQUOTAREQUEST']._serialized_start=434
+  _globals['_SHOWQUOTAREQUEST']._serialized_end=503
+  _globals['_SETQUOTAREQUEST']._serialized_start=506
+  _globals['_SETQUOTAREQUEST']._serialized_end=638
+  _globals['_QUOTAINFO']._serialized_start=641
+  _globals['_QUOTAINFO']._serialized_end=842
+  _globals['_SHOWLIFECYCLEREQUEST']._serialized_start=844
+  _globals['_SHOWLIFECYCLEREQUEST']._serialized_end=914
+  _globals['_LIFECYCLERULE']._serialized_start=916
+  _globals['_LIFECYCLERULE']._serialized_end=975
+  _globals['_LIFECYCLEPASS']._serialized_start=977
+  _globals['_LIFECYCLEPASS']._serialized_end=1058
+  _globals['_LIFECYCLECOMING']._serialized_start=1060
+  _globals['_LIFECYCLECOMING']._serialized_end=1187
+  _globals['_SHOWLIFECYCLEREPLY']._serialized_start=1190
+  _globals['_SHOWLIFECYCLEREPLY']._serialized_end=1436
+  _globals['_SETLIFECYCLEDAYREQUEST']._serialized_start=1438
+  _globals['_SETLIFECYCLEDAYREQUEST']._serialized_end=1479
+  _globals['_SETLIFECYCLEDAYREPLY']._serialized_start=1481
+  _globals['_SETLIFECYCLEDAYREPLY']._serialized_end=1503
+  _globals['_LIFECYCLE']._serialized_start=1506
+  _globals['_LIFECYCLE']._serialized_end=2325
 # @@protoc_insertion_point(module_scope)

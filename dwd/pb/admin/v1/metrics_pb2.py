@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/metrics.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"t\n\nMetricInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x04 \x01(\t\x12\x0e\n\x06labels\x18\x05 \x03(\t\x12\x17\n\x0fprometheus_name\x18\x06 \x01(\t\"(\n\x12ListMetricsRequest\x12\x12\n\ncontaining\x18\x01 \x01(\t\"=\n\x10ListMetricsReply\x12)\n\x07metrics\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MetricInfo\";\n\x0cLabelMatcher\x12\r\n\x05label\x18\x01 \x01(\t\x12\r\n\x05match\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\t\"\xaf\x01\n\x0bMetricQuery\x12\x0e\n\x06metric\x18\x01 \x01(\t\x12\x0c\n\x04read\x18\x02 \x01(\t\x12)\n\x05where\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.LabelMatcher\x12\x16\n\x0ewindow_seconds\x18\x04 \x01(\r\x12\x15\n\x08quantile\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\n\n\x02\x62y\x18\x06 \x03(\t\x12\x0f\n\x07\x63ombine\x18\x07 \x01(\tB\x0b\n\t_quantile\"}\n\x13QueryMetricsRequest\x12*\n\x07queries\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.MetricQuery\x12\x0f\n\x07seconds\x18\x02 \x01(\r\x12\x14\n\x0cstep_seconds\x18\x03 \x01(\r\x12\x13\n\x0b\x65nd_unix_ms\x18\x04 \x01(\x03\"-\n\x0bMetricPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x01\"\xa0\x01\n\x0cMetricSeries\x12\x36\n\x06labels\x18\x01 \x03(\x0b\x32&.dwd.admin.v1.MetricSeries.LabelsEntry\x12)\n\x06points\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.MetricPoint\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x82\x01\n\x0cMetricResult\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.MetricQuery\x12\x0c\n\x04unit\x18\x02 \x01(\t\x12\x0e\n\x06promql\x18\x03 \x01(\t\x12*\n\x06series\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.MetricSeries\"\x97\x01\n\x11QueryMetricsReply\x12+\n\x07results\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.MetricResult\x12\x15\n\rstart_unix_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x65nd_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x0cstep_seconds\x18\x04 \x01(\r\x12\x13\n\x0bunreachable\x18\x05 \x03(\t\"[\n\x12TellMetricsRequest\x12\x30\n\x05\x61sked\x18\x01 \x01(\x0b\x32!.dwd.admin.v1.QueryMetricsRequest\x12\x13\n\x0bnow_unix_ms\x18\x02 \x01(\x03\"\xa4\x01\n\rPartialColumn\x12\r\n\x05query\x18\x01 \x01(\r\x12\x37\n\x06labels\x18\x02 \x03(\x0b\x32\'.dwd.admin.v1.PartialColumn.LabelsEntry\x12\x0c\n\x04part\x18\x03 \x01(\t\x12\x0e\n\x06values\x18\x04 \x01(\x0c\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x10TellMetricsReply\x12,\n\x07\x63olumns\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.PartialColumn2\xba\x02\n\x07Metrics\x12h\n\x0bListMetrics\x12 .dwd.admin.v1.ListMetricsRequest\x1a\x1e.dwd.admin.v1.ListMetricsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/metrics\x12t\n\x0cQueryMetrics\x12!.dwd.admin.v1.QueryMetricsRequest\x1a\x1f.dwd.admin.v1.QueryMetricsReply\" \x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/metrics/query:\x01*\x12O\n\x0bTellMetrics\x12 .dwd.admin.v1.TellMetricsRequest\x1a\x1e.dwd.admin.v1.TellMetricsReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/metrics.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"t\n\nMetricInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x0c\n\x04unit\x18\x03 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x04 \x01(\t\x12\x0e\n\x06labels\x18\x05 \x03(\t\x12\x17\n\x0fprometheus_name\x18\x06 \x01(\t\"(\n\x12ListMetricsRequest\x12\x12\n\ncontaining\x18\x01 \x01(\t\"=\n\x10ListMetricsReply\x12)\n\x07metrics\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MetricInfo\";\n\x0cLabelMatcher\x12\r\n\x05label\x18\x01 \x01(\t\x12\r\n\x05match\x18\x02 \x01(\t\x12\r\n\x05value\x18\x03 \x01(\t\"\xaf\x01\n\x0bMetricQuery\x12\x0e\n\x06metric\x18\x01 \x01(\t\x12\x0c\n\x04read\x18\x02 \x01(\t\x12)\n\x05where\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.LabelMatcher\x12\x16\n\x0ewindow_seconds\x18\x04 \x01(\r\x12\x15\n\x08quantile\x18\x05 \x01(\x01H\x00\x88\x01\x01\x12\n\n\x02\x62y\x18\x06 \x03(\t\x12\x0f\n\x07\x63ombine\x18\x07 \x01(\tB\x0b\n\t_quantile\"}\n\x13QueryMetricsRequest\x12*\n\x07queries\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.MetricQuery\x12\x0f\n\x07seconds\x18\x02 \x01(\r\x12\x14\n\x0cstep_seconds\x18\x03 \x01(\r\x12\x13\n\x0b\x65nd_unix_ms\x18\x04 \x01(\x03\"-\n\x0bMetricPoint\x12\x0f\n\x07unix_ms\x18\x01 \x01(\x03\x12\r\n\x05value\x18\x02 \x01(\x01\"\xa0\x01\n\x0cMetricSeries\x12\x36\n\x06labels\x18\x01 \x03(\x0b\x32&.dwd.admin.v1.MetricSeries.LabelsEntry\x12)\n\x06points\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.MetricPoint\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x82\x01\n\x0cMetricResult\x12(\n\x05query\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.MetricQuery\x12\x0c\n\x04unit\x18\x02 \x01(\t\x12\x0e\n\x06promql\x18\x03 \x01(\t\x12*\n\x06series\x18\x04 \x03(\x0b\x32\x1a.dwd.admin.v1.MetricSeries\"\x97\x01\n\x11QueryMetricsReply\x12+\n\x07results\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.MetricResult\x12\x15\n\rstart_unix_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x65nd_unix_ms\x18\x03 \x01(\x03\x12\x14\n\x0cstep_seconds\x18\x04 \x01(\r\x12\x13\n\x0bunreachable\x18\x05 \x03(\t\"[\n\x12TellMetricsRequest\x12\x30\n\x05\x61sked\x18\x01 \x01(\x0b\x32!.dwd.admin.v1.QueryMetricsRequest\x12\x13\n\x0bnow_unix_ms\x18\x02 \x01(\x03\"\xa4\x01\n\rPartialColumn\x12\r\n\x05query\x18\x01 \x01(\r\x12\x37\n\x06labels\x18\x02 \x03(\x0b\x32\'.dwd.admin.v1.PartialColumn.LabelsEntry\x12\x0c\n\x04part\x18\x03 \x01(\t\x12\x0e\n\x06values\x18\x04 \x01(\x0c\x1a-\n\x0bLabelsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"@\n\x10TellMetricsReply\x12,\n\x07\x63olumns\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.PartialColumn2\xd6\x02\n\x07Metrics\x12q\n\x0bListMetrics\x12 .dwd.admin.v1.ListMetricsRequest\x1a\x1e.dwd.admin.v1.ListMetricsReply\" \x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/metrics\x12}\n\x0cQueryMetrics\x12!.dwd.admin.v1.QueryMetricsRequest\x1a\x1f.dwd.admin.v1.QueryMetricsReply\")\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/metrics/query:\x01*\x12Y\n\x0bTellMetrics\x12 .dwd.admin.v1.TellMetricsRequest\x1a\x1e.dwd.admin.v1.TellMetricsReply\"\x08\x8a\xb5\x18\x04\x10\x01 \x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,39 +38,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_PARTIALCOLUMN_LABELSENTRY']._loaded_options = None
   _globals['_PARTIALCOLUMN_LABELSENTRY']._serialized_options = b'8\001'
   _globals['_METRICS'].methods_by_name['ListMetrics']._loaded_options = None
-  _globals['_METRICS'].methods_by_name['ListMetrics']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/metrics'
+  _globals['_METRICS'].methods_by_name['ListMetrics']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\021\022\017/api/v1/metrics'
   _globals['_METRICS'].methods_by_name['QueryMetrics']._loaded_options = None
-  _globals['_METRICS'].methods_by_name['QueryMetrics']._serialized_options = b'\202\323\344\223\002\032\"\025/api/v1/metrics/query:\001*'
-  _globals['_METRICINFO']._serialized_start=74
-  _globals['_METRICINFO']._serialized_end=190
-  _globals['_LISTMETRICSREQUEST']._serialized_start=192
-  _globals['_LISTMETRICSREQUEST']._serialized_end=232
-  _globals['_LISTMETRICSREPLY']._serialized_start=234
-  _globals['_LISTMETRICSREPLY']._serialized_end=295
-  _globals['_LABELMATCHER']._serialized_start=297
-  _globals['_LABELMATCHER']._serialized_end=356
-  _globals['_METRICQUERY']._serialized_start=359
-  _globals['_METRICQUERY']._serialized_end=534
-  _globals['_QUERYMETRICSREQUEST']._serialized_start=536
-  _globals['_QUERYMETRICSREQUEST']._serialized_end=661
-  _globals['_METRICPOINT']._serialized_start=663
-  _globals['_METRICPOINT']._serialized_end=708
-  _globals['_METRICSERIES']._serialized_start=711
-  _globals['_METRICSERIES']._serialized_end=871
-  _globals['_METRICSERIES_LABELSENTRY']._serialized_start=826
-  _globals['_METRICSERIES_LABELSENTRY']._serialized_end=871
-  _globals['_METRICRESULT']._serialized_start=874
-  _globals['_METRICRESULT']._serialized_end=1004
-  _globals['_QUERYMETRICSREPLY']._serialized_start=1007
-  _globals['_QUERYMETRICSREPLY']._serialized_end=1158
-  _globals['_TELLMETRICSREQUEST']._serialized_start=1160
-  _globals['_TELLMETRICSREQUEST']._serialized_end=1251
-  _globals['_PARTIALCOLUMN']._serialized_start=1254
-  _globals['_PARTIALCOLUMN']._serialized_end=1418
-  _globals['_PARTIALCOLUMN_LABELSENTRY']._serialized_start=826
-  _globals['_PARTIALCOLUMN_LABELSENTRY']._serialized_end=871
-  _globals['_TELLMETRICSREPLY']._serialized_start=1420
-  _globals['_TELLMETRICSREPLY']._serialized_end=1484
-  _globals['_METRICS']._serialized_start=1487
-  _globals['_METRICS']._serialized_end=1801
+  _globals['_METRICS'].methods_by_name['QueryMetrics']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\032\"\025/api/v1/metrics/query:\001*'
+  _globals['_METRICS'].methods_by_name['TellMetrics']._loaded_options = None
+  _globals['_METRICS'].methods_by_name['TellMetrics']._serialized_options = b'\212\265\030\004\020\001 \001'
+  _globals['_METRICINFO']._serialized_start=102
+  _globals['_METRICINFO']._serialized_end=218
+  _globals['_LISTMETRICSREQUEST']._serialized_start=220
+  _globals['_LISTMETRICSREQUEST']._serialized_end=260
+  _globals['_LISTMETRICSREPLY']._serialized_start=262
+  _globals['_LISTMETRICSREPLY']._serialized_end=323
+  _globals['_LABELMATCHER']._serialized_start=325
+  _globals['_LABELMATCHER']._serialized_end=384
+  _globals['_METRICQUERY']._serialized_start=387
+  _globals['_METRICQUERY']._serialized_end=562
+  _globals['_QUERYMETRICSREQUEST']._serialized_start=564
+  _globals['_QUERYMETRICSREQUEST']._serialized_end=689
+  _globals['_METRICPOINT']._serialized_start=691
+  _globals['_METRICPOINT']._serialized_end=736
+  _globals['_METRICSERIES']._serialized_start=739
+  _globals['_METRICSERIES']._serialized_end=899
+  _globals['_METRICSERIES_LABELSENTRY']._serialized_start=854
+  _globals['_METRICSERIES_LABELSENTRY']._serialized_end=899
+  _globals['_METRICRESULT']._serialized_start=902
+  _globals['_METRICRESULT']._serialized_end=1032
+  _globals['_QUERYMETRICSREPLY']._serialized_start=1035
+  _globals['_QUERYMETRICSREPLY']._serialized_end=1186
+  _globals['_TELLMETRICSREQUEST']._serialized_start=1188
+  _globals['_TELLMETRICSREQUEST']._serialized_end=1279
+  _globals['_PARTIALCOLUMN']._serialized_start=1282
+  _globals['_PARTIALCOLUMN']._serialized_end=1446
+  _globals['_PARTIALCOLUMN_LABELSENTRY']._serialized_start=854
+  _globals['_PARTIALCOLUMN_LABELSENTRY']._serialized_end=899
+  _globals['_TELLMETRICSREPLY']._serialized_start=1448
+  _globals['_TELLMETRICSREPLY']._serialized_end=1512
+  _globals['_METRICS']._serialized_start=1515
+  _globals['_METRICS']._serialized_end=1857
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/operators.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xc0\x01\n\x0cOperatorInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x14\n\x0c\x65nds_unix_ms\x18\x04 \x01(\x03\x12\x17\n\x0f\x63reated_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x07 \x01(\t\x12\x0b\n\x03key\x18\x08 \x01(\t\x12\r\n\x05\x61larm\x18\t \x01(\t\x12\x0f\n\x07\x62uckets\x18\n \x03(\t\"^\n\x12\x41\x64\x64OperatorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x1b\n\x13\x63\x65rtificate_request\x18\x03 \x01(\x0c\x12\x0f\n\x07\x62uckets\x18\x04 \x03(\t\"\xbd\x01\n\x0eIssuedOperator\x12,\n\x08operator\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.OperatorInfo\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\x0c\x12\x11\n\tauthority\x18\x03 \x01(\x0c\x12\x14\n\x0c\x63luster_name\x18\x04 \x01(\t\x12\"\n\x05nodes\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Place\x12\x1b\n\x13local_until_unix_ms\x18\x06 \x01(\x03\"J\n\x05Place\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04grpc\x18\x03 \x01(\t\x12\n\n\x02s3\x18\x04 \x01(\t\x12\r\n\x05\x61\x64min\x18\x05 \x01(\t\"\x16\n\x14ListOperatorsRequest\"g\n\x12ListOperatorsReply\x12-\n\toperators\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.OperatorInfo\x12\r\n\x05known\x18\x02 \x01(\x08\x12\x13\n\x0bnow_unix_ms\x18\x03 \x01(\x03\"3\n\x14RenewOperatorRequest\x12\x1b\n\x13\x63\x65rtificate_request\x18\x01 \x01(\x0c\"%\n\x15RevokeOperatorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x0f\n\rWhoAmIRequest\"h\n\x0bWhoAmIReply\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x14\n\x0c\x65nds_unix_ms\x18\x03 \x01(\x03\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x13\n\x0bnow_unix_ms\x18\x05 \x01(\x03\x32\xdd\x04\n\tOperators\x12k\n\x0b\x41\x64\x64Operator\x12 .dwd.admin.v1.AddOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperator\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/operators:\x01*\x12p\n\rListOperators\x12\".dwd.admin.v1.ListOperatorsRequest\x1a .dwd.admin.v1.ListOperatorsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/operators\x12Q\n\rRenewOperator\x12\".dwd.admin.v1.RenewOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperator\x12s\n\x0eRevokeOperator\x12#.dwd.admin.v1.RevokeOperatorRequest\x1a\x1a.dwd.admin.v1.OperatorInfo\" \x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/operators/{name}\x12X\n\x06WhoAmI\x12\x1b.dwd.admin.v1.WhoAmIRequest\x1a\x19.dwd.admin.v1.WhoAmIReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/whoami\x12O\n\rIssueOperator\x12 .dwd.admin.v1.AddOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperatorb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/operators.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xc0\x01\n\x0cOperatorInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x14\n\x0c\x65nds_unix_ms\x18\x04 \x01(\x03\x12\x17\n\x0f\x63reated_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\x06 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x07 \x01(\t\x12\x0b\n\x03key\x18\x08 \x01(\t\x12\r\n\x05\x61larm\x18\t \x01(\t\x12\x0f\n\x07\x62uckets\x18\n \x03(\t\"^\n\x12\x41\x64\x64OperatorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x1b\n\x13\x63\x65rtificate_request\x18\x03 \x01(\x0c\x12\x0f\n\x07\x62uckets\x18\x04 \x03(\t\"\xbd\x01\n\x0eIssuedOperator\x12,\n\x08operator\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.OperatorInfo\x12\x13\n\x0b\x63\x65rtificate\x18\x02 \x01(\x0c\x12\x11\n\tauthority\x18\x03 \x01(\x0c\x12\x14\n\x0c\x63luster_name\x18\x04 \x01(\t\x12\"\n\x05nodes\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Place\x12\x1b\n\x13local_until_unix_ms\x18\x06 \x01(\x03\"J\n\x05Place\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04grpc\x18\x03 \x01(\t\x12\n\n\x02s3\x18\x04 \x01(\t\x12\r\n\x05\x61\x64min\x18\x05 \x01(\t\"\x16\n\x14ListOperatorsRequest\"g\n\x12ListOperatorsReply\x12-\n\toperators\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.OperatorInfo\x12\r\n\x05known\x18\x02 \x01(\x08\x12\x13\n\x0bnow_unix_ms\x18\x03 \x01(\x03\"3\n\x14RenewOperatorRequest\x12\x1b\n\x13\x63\x65rtificate_request\x18\x01 \x01(\x0c\"%\n\x15RevokeOperatorRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x0f\n\rWhoAmIRequest\"h\n\x0bWhoAmIReply\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x14\n\x0c\x65nds_unix_ms\x18\x03 \x01(\x03\x12\x12\n\ncluster_id\x18\x04 \x01(\t\x12\x13\n\x0bnow_unix_ms\x18\x05 \x01(\x03\x32\x94\x05\n\tOperators\x12r\n\x0b\x41\x64\x64Operator\x12 .dwd.admin.v1.AddOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperator\"#\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/operators:\x01*\x12y\n\rListOperators\x12\".dwd.admin.v1.ListOperatorsRequest\x1a .dwd.admin.v1.ListOperatorsReply\"\"\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/operators\x12^\n\rRenewOperator\x12\".dwd.admin.v1.RenewOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperator\"\x0b\x8a\xb5\x18\x07\n\x01\x01(\x08\x30\x01\x12z\n\x0eRevokeOperator\x12#.dwd.admin.v1.RevokeOperatorRequest\x1a\x1a.dwd.admin.v1.OperatorInfo\"\'\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/operators/{name}\x12\x61\n\x06WhoAmI\x12\x1b.dwd.admin.v1.WhoAmIRequest\x1a\x19.dwd.admin.v1.WhoAmIReply\"\x1f\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/whoami\x12Y\n\rIssueOperator\x12 .dwd.admin.v1.AddOperatorRequest\x1a\x1c.dwd.admin.v1.IssuedOperator\"\x08\x8a\xb5\x18\x04\x10\x01(\x08\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,33 +34,37 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.operators_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_OPERATORS'].methods_by_name['AddOperator']._loaded_options = None
-  _globals['_OPERATORS'].methods_by_name['AddOperator']._serialized_options = b'\202\323\344\223\002\026\"\021/api/v1/operators:\001*'
+  _globals['_OPERATORS'].methods_by_name['AddOperator']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\026\"\021/api/v1/operators:\001*'
   _globals['_OPERATORS'].methods_by_name['ListOperators']._loaded_options = None
-  _globals['_OPERATORS'].methods_by_name['ListOperators']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/operators'
+  _globals['_OPERATORS'].methods_by_name['ListOperators']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\023\022\021/api/v1/operators'
+  _globals['_OPERATORS'].methods_by_name['RenewOperator']._loaded_options = None
+  _globals['_OPERATORS'].methods_by_name['RenewOperator']._serialized_options = b'\212\265\030\007\n\001\001(\0100\001'
   _globals['_OPERATORS'].methods_by_name['RevokeOperator']._loaded_options = None
-  _globals['_OPERATORS'].methods_by_name['RevokeOperator']._serialized_options = b'\202\323\344\223\002\032*\030/api/v1/operators/{name}'
+  _globals['_OPERATORS'].methods_by_name['RevokeOperator']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\032*\030/api/v1/operators/{name}'
   _globals['_OPERATORS'].methods_by_name['WhoAmI']._loaded_options = None
-  _globals['_OPERATORS'].methods_by_name['WhoAmI']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/whoami'
-  _globals['_OPERATORINFO']._serialized_start=77
-  _globals['_OPERATORINFO']._serialized_end=269
-  _globals['_ADDOPERATORREQUEST']._serialized_start=271
-  _globals['_ADDOPERATORREQUEST']._serialized_end=365
-  _globals['_ISSUEDOPERATOR']._serialized_start=368
-  _globals['_ISSUEDOPERATOR']._serialized_end=557
-  _globals['_PLACE']._serialized_start=559
-  _globals['_PLACE']._serialized_end=633
-  _globals['_LISTOPERATORSREQUEST']._serialized_start=635
-  _globals['_LISTOPERATORSREQUEST']._serialized_end=657
-  _globals['_LISTOPERATORSREPLY']._serialized_start=659
-  _globals['_LISTOPERATORSREPLY']._serialized_end=762
-  _globals['_RENEWOPERATORREQUEST']._serialized_start=764
-  _globals['_RENEWOPERATORREQUEST']._serialized_end=815
-  _globals['_REVOKEOPERATORREQUEST']._serialized_start=817
-  _globals['_REVOKEOPERATORREQUEST']._serialized_end=854
-  _globals['_WHOAMIREQUEST']._serialized_start=856
-  _globals['_WHOAMIREQUEST']._serialized_end=871
-  _globals['_WHOAMIREPLY']._serialized_start=873
-  _globals['_WHOAMIREPLY']._serialized_end=977
-  _globals['_OPERATORS']._serialized_start=980
-  _globals['_OPERATORS']._serialized_end=1585
+  _globals['_OPERATORS'].methods_by_name['WhoAmI']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\020\022\016/api/v1/whoami'
+  _globals['_OPERATORS'].methods_by_name['IssueOperator']._loaded_options = None
+  _globals['_OPERATORS'].methods_by_name['IssueOperator']._serialized_options = b'\212\265\030\004\020\001(\010'
+  _globals['_OPERATORINFO']._serialized_start=105
+  _globals['_OPERATORINFO']._serialized_end=297
+  _globals['_ADDOPERATORREQUEST']._serialized_start=299
+  _globals['_ADDOPERATORREQUEST']._serialized_end=393
+  _globals['_ISSUEDOPERATOR']._serialized_start=396
+  _globals['_ISSUEDOPERATOR']._serialized_end=585
+  _globals['_PLACE']._serialized_start=587
+  _globals['_PLACE']._serialized_end=661
+  _globals['_LISTOPERATORSREQUEST']._serialized_start=663
+  _globals['_LISTOPERATORSREQUEST']._serialized_end=685
+  _globals['_LISTOPERATORSREPLY']._serialized_start=687
+  _globals['_LISTOPERATORSREPLY']._serialized_end=790
+  _globals['_RENEWOPERATORREQUEST']._serialized_start=792
+  _globals['_RENEWOPERATORREQUEST']._serialized_end=843
+  _globals['_REVOKEOPERATORREQUEST']._serialized_start=845
+  _globals['_REVOKEOPERATORREQUEST']._serialized_end=882
+  _globals['_WHOAMIREQUEST']._serialized_start=884
+  _globals['_WHOAMIREQUEST']._serialized_end=899
+  _globals['_WHOAMIREPLY']._serialized_start=901
+  _globals['_WHOAMIREPLY']._serialized_end=1005
+  _globals['_OPERATORS']._serialized_start=1008
+  _globals['_OPERATORS']._serialized_end=1668
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/placement.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"S\n\x13LocateObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\"\x9e\x01\n\x0fObjectPlacement\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\r\n\x05shard\x18\x04 \x01(\x04\x12\x0e\n\x06inline\x18\x05 \x01(\x08\x12,\n\x06\x62locks\x18\x06 \x03(\x0b\x32\x1c.dwd.admin.v1.BlockPlacement\x12\x13\n\x0bnext_offset\x18\x07 \x01(\x04\"\xc5\x01\n\x0e\x42lockPlacement\x12\r\n\x05\x62lock\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0e\n\x06length\x18\x03 \x01(\x04\x12\x0f\n\x07profile\x18\x04 \x01(\t\x12\x0e\n\x06needed\x18\x05 \x01(\r\x12\r\n\x05state\x18\x06 \x01(\t\x12\x10\n\x08survives\x18\x07 \x01(\x05\x12\x0e\n\x06shared\x18\x08 \x01(\x08\x12\x32\n\tfragments\x18\t \x03(\x0b\x32\x1f.dwd.admin.v1.FragmentPlacement\"y\n\x11\x46ragmentPlacement\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0c\n\x04lent\x18\x04 \x01(\x08\x12\x0e\n\x06\x64\x65vice\x18\x05 \x01(\t\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x0c\n\x04zone\x18\x07 \x01(\t2\x81\x01\n\tPlacement\x12t\n\x0cLocateObject\x12!.dwd.admin.v1.LocateObjectRequest\x1a\x1d.dwd.admin.v1.ObjectPlacement\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/placement/{bucket}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/placement.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"S\n\x13LocateObjectRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\x0e\n\x06offset\x18\x04 \x01(\x04\"\x9e\x01\n\x0fObjectPlacement\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\r\n\x05shard\x18\x04 \x01(\x04\x12\x0e\n\x06inline\x18\x05 \x01(\x08\x12,\n\x06\x62locks\x18\x06 \x03(\x0b\x32\x1c.dwd.admin.v1.BlockPlacement\x12\x13\n\x0bnext_offset\x18\x07 \x01(\x04\"\xc5\x01\n\x0e\x42lockPlacement\x12\r\n\x05\x62lock\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0e\n\x06length\x18\x03 \x01(\x04\x12\x0f\n\x07profile\x18\x04 \x01(\t\x12\x0e\n\x06needed\x18\x05 \x01(\r\x12\r\n\x05state\x18\x06 \x01(\t\x12\x10\n\x08survives\x18\x07 \x01(\x05\x12\x0e\n\x06shared\x18\x08 \x01(\x08\x12\x32\n\tfragments\x18\t \x03(\x0b\x32\x1f.dwd.admin.v1.FragmentPlacement\"y\n\x11\x46ragmentPlacement\x12\r\n\x05index\x18\x01 \x01(\r\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0c\n\x04lent\x18\x04 \x01(\x08\x12\x0e\n\x06\x64\x65vice\x18\x05 \x01(\t\x12\x0c\n\x04node\x18\x06 \x01(\t\x12\x0c\n\x04zone\x18\x07 \x01(\t2\x8a\x01\n\tPlacement\x12}\n\x0cLocateObject\x12!.dwd.admin.v1.LocateObjectRequest\x1a\x1d.dwd.admin.v1.ObjectPlacement\"+\x8a\xb5\x18\x05\n\x01\x01(\x03\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/placement/{bucket}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,15 +34,15 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.placement_pb2'
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PLACEMENT'].methods_by_name['LocateObject']._loaded_options = None
-  _globals['_PLACEMENT'].methods_by_name['LocateObject']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/placement/{bucket}'
-  _globals['_LOCATEOBJECTREQUEST']._serialized_start=76
-  _globals['_LOCATEOBJECTREQUEST']._serialized_end=159
-  _globals['_OBJECTPLACEMENT']._serialized_start=162
-  _globals['_OBJECTPLACEMENT']._serialized_end=320
-  _globals['_BLOCKPLACEMENT']._serialized_start=323
-  _globals['_BLOCKPLACEMENT']._serialized_end=520
-  _globals['_FRAGMENTPLACEMENT']._serialized_start=522
-  _globals['_FRAGMENTPLACEMENT']._serialized_end=643
-  _globals['_PLACEMENT']._serialized_start=646
-  _globals['_PLACEMENT']._serialized_end=775
+  _globals['_PLACEMENT'].methods_by_name['LocateObject']._serialized_options = b'\212\265\030\005\n\001\001(\003\202\323\344\223\002\034\022\032/api/v1/placement/{bucket}'
+  _globals['_LOCATEOBJECTREQUEST']._serialized_start=104
+  _globals['_LOCATEOBJECTREQUEST']._serialized_end=187
+  _globals['_OBJECTPLACEMENT']._serialized_start=190
+  _globals['_OBJECTPLACEMENT']._serialized_end=348
+  _globals['_BLOCKPLACEMENT']._serialized_start=351
+  _globals['_BLOCKPLACEMENT']._serialized_end=548
+  _globals['_FRAGMENTPLACEMENT']._serialized_start=550
+  _globals['_FRAGMENTPLACEMENT']._serialized_end=671
+  _globals['_PLACEMENT']._serialized_start=674
+  _globals['_PLACEMENT']._serialized_end=812
 # @@protoc_insertion_point(module_scope)

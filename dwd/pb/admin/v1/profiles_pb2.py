@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/profiles.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x15\n\x13ListProfilesRequest\"x\n\x11ListProfilesReply\x12+\n\x08profiles\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.ProfileView\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04tier\x18\x03 \x01(\t\x12\x17\n\x0f\x64\x65\x66\x61ult_profile\x18\x04 \x01(\t\"\x83\x01\n\x0bProfileView\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06scheme\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x10\n\x08overhead\x18\x04 \x01(\x01\x12\x10\n\x08survives\x18\x05 \x01(\r\x12\x13\n\x0b\x64\x65vices_min\x18\x06 \x01(\r\x12\x0f\n\x07missing\x18\x07 \x01(\t\"\x8a\x01\n\x15\x45xplainProfileRequest\x12\x0c\n\x04what\x18\x01 \x01(\t\x12\x0c\n\x04tier\x18\x02 \x01(\t\x12\x13\n\x0b\x63riticality\x18\x03 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x04 \x01(\r\x12\r\n\x05nodes\x18\x05 \x01(\r\x12\r\n\x05zones\x18\x06 \x01(\r\x12\x11\n\tis_bucket\x18\x07 \x01(\x08\"\xf9\x02\n\x12ProfileExplanation\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\x0c\n\x04tier\x18\x03 \x01(\t\x12\x13\n\x0b\x63riticality\x18\x04 \x01(\t\x12\x16\n\x0e\x61llow_fallback\x18\x05 \x01(\x08\x12,\n\tstored_as\x18\x06 \x01(\x0b\x32\x19.dwd.admin.v1.ProfileView\x12\x0f\n\x07reasons\x18\x07 \x03(\t\x12\x0f\n\x07\x63luster\x18\x08 \x01(\t\x12\x18\n\x10survives_devices\x18\t \x01(\r\x12\x16\n\x0esurvives_nodes\x18\n \x01(\r\x12\x16\n\x0esurvives_zones\x18\x0b \x01(\r\x12\r\n\x05zones\x18\x0c \x01(\r\x12\x10\n\x08small_as\x18\r \x01(\t\x12\x13\n\x0bsmall_bytes\x18\x0e \x01(\x04\x12\x11\n\tfallbacks\x18\x0f \x03(\t\x12\x11\n\tmeanwhile\x18\x10 \x01(\t\x12\x11\n\tstand_ins\x18\x11 \x03(\t\"\x1e\n\x0eSetTierRequest\x12\x0c\n\x04tier\x18\x01 \x01(\t\"-\n\x0cSetTierReply\x12\x0c\n\x04tier\x18\x01 \x01(\t\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\x08\x32\xd1\x02\n\x08Profiles\x12l\n\x0cListProfiles\x12!.dwd.admin.v1.ListProfilesRequest\x1a\x1f.dwd.admin.v1.ListProfilesReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/profiles\x12y\n\x0e\x45xplainProfile\x12#.dwd.admin.v1.ExplainProfileRequest\x1a .dwd.admin.v1.ProfileExplanation\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/profiles:explain\x12\\\n\x07SetTier\x12\x1c.dwd.admin.v1.SetTierRequest\x1a\x1a.dwd.admin.v1.SetTierReply\"\x17\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/tier:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/profiles.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x15\n\x13ListProfilesRequest\"x\n\x11ListProfilesReply\x12+\n\x08profiles\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.ProfileView\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x0c\n\x04tier\x18\x03 \x01(\t\x12\x17\n\x0f\x64\x65\x66\x61ult_profile\x18\x04 \x01(\t\"\x83\x01\n\x0bProfileView\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06scheme\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x10\n\x08overhead\x18\x04 \x01(\x01\x12\x10\n\x08survives\x18\x05 \x01(\r\x12\x13\n\x0b\x64\x65vices_min\x18\x06 \x01(\r\x12\x0f\n\x07missing\x18\x07 \x01(\t\"\x8a\x01\n\x15\x45xplainProfileRequest\x12\x0c\n\x04what\x18\x01 \x01(\t\x12\x0c\n\x04tier\x18\x02 \x01(\t\x12\x13\n\x0b\x63riticality\x18\x03 \x01(\t\x12\x0f\n\x07\x64\x65vices\x18\x04 \x01(\r\x12\r\n\x05nodes\x18\x05 \x01(\r\x12\r\n\x05zones\x18\x06 \x01(\r\x12\x11\n\tis_bucket\x18\x07 \x01(\x08\"\xf9\x02\n\x12ProfileExplanation\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07profile\x18\x02 \x01(\t\x12\x0c\n\x04tier\x18\x03 \x01(\t\x12\x13\n\x0b\x63riticality\x18\x04 \x01(\t\x12\x16\n\x0e\x61llow_fallback\x18\x05 \x01(\x08\x12,\n\tstored_as\x18\x06 \x01(\x0b\x32\x19.dwd.admin.v1.ProfileView\x12\x0f\n\x07reasons\x18\x07 \x03(\t\x12\x0f\n\x07\x63luster\x18\x08 \x01(\t\x12\x18\n\x10survives_devices\x18\t \x01(\r\x12\x16\n\x0esurvives_nodes\x18\n \x01(\r\x12\x16\n\x0esurvives_zones\x18\x0b \x01(\r\x12\r\n\x05zones\x18\x0c \x01(\r\x12\x10\n\x08small_as\x18\r \x01(\t\x12\x13\n\x0bsmall_bytes\x18\x0e \x01(\x04\x12\x11\n\tfallbacks\x18\x0f \x03(\t\x12\x11\n\tmeanwhile\x18\x10 \x01(\t\x12\x11\n\tstand_ins\x18\x11 \x03(\t\"\x1e\n\x0eSetTierRequest\x12\x0c\n\x04tier\x18\x01 \x01(\t\"-\n\x0cSetTierReply\x12\x0c\n\x04tier\x18\x01 \x01(\t\x12\x0f\n\x07\x63hanged\x18\x02 \x01(\x08\x32\xee\x02\n\x08Profiles\x12u\n\x0cListProfiles\x12!.dwd.admin.v1.ListProfilesRequest\x1a\x1f.dwd.admin.v1.ListProfilesReply\"!\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/profiles\x12\x82\x01\n\x0e\x45xplainProfile\x12#.dwd.admin.v1.ExplainProfileRequest\x1a .dwd.admin.v1.ProfileExplanation\")\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/profiles:explain\x12\x66\n\x07SetTier\x12\x1c.dwd.admin.v1.SetTierRequest\x1a\x1a.dwd.admin.v1.SetTierReply\"!\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x02\x82\xd3\xe4\x93\x02\x11\x1a\x0c/api/v1/tier:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,25 +34,25 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.profiles_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_PROFILES'].methods_by_name['ListProfiles']._loaded_options = None
-  _globals['_PROFILES'].methods_by_name['ListProfiles']._serialized_options = b'\202\323\344\223\002\022\022\020/api/v1/profiles'
+  _globals['_PROFILES'].methods_by_name['ListProfiles']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\022\022\020/api/v1/profiles'
   _globals['_PROFILES'].methods_by_name['ExplainProfile']._loaded_options = None
-  _globals['_PROFILES'].methods_by_name['ExplainProfile']._serialized_options = b'\202\323\344\223\002\032\022\030/api/v1/profiles:explain'
+  _globals['_PROFILES'].methods_by_name['ExplainProfile']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\032\022\030/api/v1/profiles:explain'
   _globals['_PROFILES'].methods_by_name['SetTier']._loaded_options = None
-  _globals['_PROFILES'].methods_by_name['SetTier']._serialized_options = b'\202\323\344\223\002\021\032\014/api/v1/tier:\001*'
-  _globals['_LISTPROFILESREQUEST']._serialized_start=75
-  _globals['_LISTPROFILESREQUEST']._serialized_end=96
-  _globals['_LISTPROFILESREPLY']._serialized_start=98
-  _globals['_LISTPROFILESREPLY']._serialized_end=218
-  _globals['_PROFILEVIEW']._serialized_start=221
-  _globals['_PROFILEVIEW']._serialized_end=352
-  _globals['_EXPLAINPROFILEREQUEST']._serialized_start=355
-  _globals['_EXPLAINPROFILEREQUEST']._serialized_end=493
-  _globals['_PROFILEEXPLANATION']._serialized_start=496
-  _globals['_PROFILEEXPLANATION']._serialized_end=873
-  _globals['_SETTIERREQUEST']._serialized_start=875
-  _globals['_SETTIERREQUEST']._serialized_end=905
-  _globals['_SETTIERREPLY']._serialized_start=907
-  _globals['_SETTIERREPLY']._serialized_end=952
-  _globals['_PROFILES']._serialized_start=955
-  _globals['_PROFILES']._serialized_end=1292
+  _globals['_PROFILES'].methods_by_name['SetTier']._serialized_options = b'\212\265\030\006\n\002\002\0030\002\202\323\344\223\002\021\032\014/api/v1/tier:\001*'
+  _globals['_LISTPROFILESREQUEST']._serialized_start=103
+  _globals['_LISTPROFILESREQUEST']._serialized_end=124
+  _globals['_LISTPROFILESREPLY']._serialized_start=126
+  _globals['_LISTPROFILESREPLY']._serialized_end=246
+  _globals['_PROFILEVIEW']._serialized_start=249
+  _globals['_PROFILEVIEW']._serialized_end=380
+  _globals['_EXPLAINPROFILEREQUEST']._serialized_start=383
+  _globals['_EXPLAINPROFILEREQUEST']._serialized_end=521
+  _globals['_PROFILEEXPLANATION']._serialized_start=524
+  _globals['_PROFILEEXPLANATION']._serialized_end=901
+  _globals['_SETTIERREQUEST']._serialized_start=903
+  _globals['_SETTIERREQUEST']._serialized_end=933
+  _globals['_SETTIERREPLY']._serialized_start=935
+  _globals['_SETTIERREPLY']._serialized_end=980
+  _globals['_PROFILES']._serialized_start=983
+  _globals['_PROFILES']._serialized_end=1349
 # @@protoc_insertion_point(module_scope)

@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import jobs_pb2 as dwd_dot_admin_dot_v1_dot_jobs__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/admin/v1/region_upgrades.proto\x12\x0c\x64wd.admin.v1\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x1cgoogle/api/annotations.proto\"\x1a\n\x18ShowRegionUpgradeRequest\"=\n\x1a\x41pproveRegionWeightRequest\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x0f\n\x07percent\x18\x02 \x01(\r\"=\n\x19\x41llowRegionUpgradeRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x10\n\x08waivable\x18\x02 \x03(\t\"\"\n WithdrawFromRegionUpgradeRequest\">\n\x0eWeightApproval\x12\x0f\n\x07percent\x18\x01 \x01(\r\x12\n\n\x02\x62y\x18\x02 \x01(\t\x12\x0f\n\x07unix_ms\x18\x03 \x01(\x03\"\x9e\x01\n\tRegionLeg\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\r\n\x05stage\x18\x02 \x01(\t\x12\x0f\n\x07percent\x18\x03 \x01(\r\x12\x10\n\x08in_place\x18\x04 \x01(\x08\x12\x0e\n\x06\x61waits\x18\x05 \x01(\r\x12/\n\tapprovals\x18\x06 \x03(\x0b\x32\x1c.dwd.admin.v1.WeightApproval\x12\x0e\n\x06reason\x18\x07 \x01(\t\"j\n\rRegionConsent\x12\x0e\n\x06\x61llows\x18\x01 \x01(\t\x12\x12\n\nallowed_by\x18\x02 \x01(\t\x12\x12\n\nsteered_by\x18\x03 \x01(\t\x12\x0f\n\x07percent\x18\x04 \x01(\r\x12\x10\n\x08waivable\x18\x05 \x03(\t\"\x95\x01\n\rRegionUpgrade\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\"\n\x03job\x18\x02 \x01(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12%\n\x04legs\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.RegionLeg\x12)\n\x04here\x18\x04 \x01(\x0b\x32\x1b.dwd.admin.v1.RegionConsent2\xc1\x04\n\x0eRegionUpgrades\x12|\n\x11ShowRegionUpgrade\x12&.dwd.admin.v1.ShowRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/federation/upgrade\x12\x8d\x01\n\x13\x41pproveRegionWeight\x12(.dwd.admin.v1.ApproveRegionWeightRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"/\x82\xd3\xe4\x93\x02)\"$/api/v1/federation/upgrade/approvals:\x01*\x12\x89\x01\n\x12\x41llowRegionUpgrade\x12\'.dwd.admin.v1.AllowRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"-\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/federation/upgrade/consent:\x01*\x12\x94\x01\n\x19WithdrawFromRegionUpgrade\x12..dwd.admin.v1.WithdrawFromRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"*\x82\xd3\xe4\x93\x02$*\"/api/v1/federation/upgrade/consentb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"dwd/admin/v1/region_upgrades.proto\x12\x0c\x64wd.admin.v1\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x1a\n\x18ShowRegionUpgradeRequest\"=\n\x1a\x41pproveRegionWeightRequest\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x0f\n\x07percent\x18\x02 \x01(\r\"=\n\x19\x41llowRegionUpgradeRequest\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\x10\n\x08waivable\x18\x02 \x03(\t\"\"\n WithdrawFromRegionUpgradeRequest\">\n\x0eWeightApproval\x12\x0f\n\x07percent\x18\x01 \x01(\r\x12\n\n\x02\x62y\x18\x02 \x01(\t\x12\x0f\n\x07unix_ms\x18\x03 \x01(\x03\"\x9e\x01\n\tRegionLeg\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\r\n\x05stage\x18\x02 \x01(\t\x12\x0f\n\x07percent\x18\x03 \x01(\r\x12\x10\n\x08in_place\x18\x04 \x01(\x08\x12\x0e\n\x06\x61waits\x18\x05 \x01(\r\x12/\n\tapprovals\x18\x06 \x03(\x0b\x32\x1c.dwd.admin.v1.WeightApproval\x12\x0e\n\x06reason\x18\x07 \x01(\t\"j\n\rRegionConsent\x12\x0e\n\x06\x61llows\x18\x01 \x01(\t\x12\x12\n\nallowed_by\x18\x02 \x01(\t\x12\x12\n\nsteered_by\x18\x03 \x01(\t\x12\x0f\n\x07percent\x18\x04 \x01(\r\x12\x10\n\x08waivable\x18\x05 \x03(\t\"\x95\x01\n\rRegionUpgrade\x12\x0e\n\x06target\x18\x01 \x01(\t\x12\"\n\x03job\x18\x02 \x01(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12%\n\x04legs\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.RegionLeg\x12)\n\x04here\x18\x04 \x01(\x0b\x32\x1b.dwd.admin.v1.RegionConsent2\xe6\x04\n\x0eRegionUpgrades\x12\x83\x01\n\x11ShowRegionUpgrade\x12&.dwd.admin.v1.ShowRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\")\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/federation/upgrade\x12\x97\x01\n\x13\x41pproveRegionWeight\x12(.dwd.admin.v1.ApproveRegionWeightRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"9\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02)\"$/api/v1/federation/upgrade/approvals:\x01*\x12\x92\x01\n\x12\x41llowRegionUpgrade\x12\'.dwd.admin.v1.AllowRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"6\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/federation/upgrade/consent:\x01*\x12\x9e\x01\n\x19WithdrawFromRegionUpgrade\x12..dwd.admin.v1.WithdrawFromRegionUpgradeRequest\x1a\x1b.dwd.admin.v1.RegionUpgrade\"4\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02$*\"/api/v1/federation/upgrade/consentb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,29 +35,29 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.region_upgrade
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REGIONUPGRADES'].methods_by_name['ShowRegionUpgrade']._loaded_options = None
-  _globals['_REGIONUPGRADES'].methods_by_name['ShowRegionUpgrade']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/federation/upgrade'
+  _globals['_REGIONUPGRADES'].methods_by_name['ShowRegionUpgrade']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\034\022\032/api/v1/federation/upgrade'
   _globals['_REGIONUPGRADES'].methods_by_name['ApproveRegionWeight']._loaded_options = None
-  _globals['_REGIONUPGRADES'].methods_by_name['ApproveRegionWeight']._serialized_options = b'\202\323\344\223\002)\"$/api/v1/federation/upgrade/approvals:\001*'
+  _globals['_REGIONUPGRADES'].methods_by_name['ApproveRegionWeight']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002)\"$/api/v1/federation/upgrade/approvals:\001*'
   _globals['_REGIONUPGRADES'].methods_by_name['AllowRegionUpgrade']._loaded_options = None
-  _globals['_REGIONUPGRADES'].methods_by_name['AllowRegionUpgrade']._serialized_options = b'\202\323\344\223\002\'\032\"/api/v1/federation/upgrade/consent:\001*'
+  _globals['_REGIONUPGRADES'].methods_by_name['AllowRegionUpgrade']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\'\032\"/api/v1/federation/upgrade/consent:\001*'
   _globals['_REGIONUPGRADES'].methods_by_name['WithdrawFromRegionUpgrade']._loaded_options = None
-  _globals['_REGIONUPGRADES'].methods_by_name['WithdrawFromRegionUpgrade']._serialized_options = b'\202\323\344\223\002$*\"/api/v1/federation/upgrade/consent'
-  _globals['_SHOWREGIONUPGRADEREQUEST']._serialized_start=107
-  _globals['_SHOWREGIONUPGRADEREQUEST']._serialized_end=133
-  _globals['_APPROVEREGIONWEIGHTREQUEST']._serialized_start=135
-  _globals['_APPROVEREGIONWEIGHTREQUEST']._serialized_end=196
-  _globals['_ALLOWREGIONUPGRADEREQUEST']._serialized_start=198
-  _globals['_ALLOWREGIONUPGRADEREQUEST']._serialized_end=259
-  _globals['_WITHDRAWFROMREGIONUPGRADEREQUEST']._serialized_start=261
-  _globals['_WITHDRAWFROMREGIONUPGRADEREQUEST']._serialized_end=295
-  _globals['_WEIGHTAPPROVAL']._serialized_start=297
-  _globals['_WEIGHTAPPROVAL']._serialized_end=359
-  _globals['_REGIONLEG']._serialized_start=362
-  _globals['_REGIONLEG']._serialized_end=520
-  _globals['_REGIONCONSENT']._serialized_start=522
-  _globals['_REGIONCONSENT']._serialized_end=628
-  _globals['_REGIONUPGRADE']._serialized_start=631
-  _globals['_REGIONUPGRADE']._serialized_end=780
-  _globals['_REGIONUPGRADES']._serialized_start=783
-  _globals['_REGIONUPGRADES']._serialized_end=1360
+  _globals['_REGIONUPGRADES'].methods_by_name['WithdrawFromRegionUpgrade']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002$*\"/api/v1/federation/upgrade/consent'
+  _globals['_SHOWREGIONUPGRADEREQUEST']._serialized_start=135
+  _globals['_SHOWREGIONUPGRADEREQUEST']._serialized_end=161
+  _globals['_APPROVEREGIONWEIGHTREQUEST']._serialized_start=163
+  _globals['_APPROVEREGIONWEIGHTREQUEST']._serialized_end=224
+  _globals['_ALLOWREGIONUPGRADEREQUEST']._serialized_start=226
+  _globals['_ALLOWREGIONUPGRADEREQUEST']._serialized_end=287
+  _globals['_WITHDRAWFROMREGIONUPGRADEREQUEST']._serialized_start=289
+  _globals['_WITHDRAWFROMREGIONUPGRADEREQUEST']._serialized_end=323
+  _globals['_WEIGHTAPPROVAL']._serialized_start=325
+  _globals['_WEIGHTAPPROVAL']._serialized_end=387
+  _globals['_REGIONLEG']._serialized_start=390
+  _globals['_REGIONLEG']._serialized_end=548
+  _globals['_REGIONCONSENT']._serialized_start=550
+  _globals['_REGIONCONSENT']._serialized_end=656
+  _globals['_REGIONUPGRADE']._serialized_start=659
+  _globals['_REGIONUPGRADE']._serialized_end=808
+  _globals['_REGIONUPGRADES']._serialized_start=811
+  _globals['_REGIONUPGRADES']._serialized_end=1425
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/regions.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"W\n\x11InitRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x10\n\x08priority\x18\x03 \x01(\x05\x12\x0f\n\x07untried\x18\x04 \x01(\x08\"W\n\x13InviteRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07witness\x18\x02 \x01(\x08\x12\x10\n\x08priority\x18\x03 \x01(\x05\x12\x0f\n\x07minutes\x18\x04 \x01(\r\";\n\x11InviteRegionReply\x12\r\n\x05token\x18\x01 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x02 \x01(\x03\"U\n\x11JoinRegionRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x0f\n\x07untried\x18\x03 \x01(\x08\x12\r\n\x05merge\x18\x04 \x03(\t\"\x15\n\x13SecedeRegionRequest\"+\n\x14\x42\x65lieveRosterRequest\x12\x13\n\x0b\x66ingerprint\x18\x01 \x01(\t\"\xcf\x02\n\nRegionInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07witness\x18\x06 \x01(\x08\x12\x10\n\x08priority\x18\x07 \x01(\x05\x12\x11\n\tendpoints\x18\x08 \x03(\t\x12\x0e\n\x06labels\x18\t \x03(\t\x12\x0e\n\x06s3_url\x18\x14 \x01(\t\x12\x13\n\x0b\x61uthorities\x18\n \x03(\t\x12\x0b\n\x03own\x18\x0b \x01(\x08\x12\x1f\n\x12round_trip_seconds\x18\x0c \x01(\x01H\x00\x88\x01\x01\x12\x0f\n\x07trouble\x18\r \x01(\t\x12\x0f\n\x07seeding\x18\x17 \x01(\x08\x12\x15\n\rclients_go_to\x18\x15 \x01(\t\x12\x0b\n\x03job\x18\x16 \x01(\tB\x15\n\x13_round_trip_seconds\"\x14\n\x12ListRegionsRequest\"O\n\x10ListRegionsReply\x12)\n\x07regions\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RegionInfo\x12\x10\n\x08revision\x18\x02 \x01(\x03\"\xa7\x01\n\x10SetRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x15\n\x08priority\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x0e\n\x06labels\x18\x04 \x03(\t\x12\x13\n\x06s3_url\x18\x14 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06paused\x18\x05 \x01(\x08H\x02\x88\x01\x01\x42\x0b\n\t_priorityB\t\n\x07_s3_urlB\t\n\x07_paused\"\x15\n\x13ShowAccountsRequest\"Q\n\x10\x41\x63\x63ountsOfRegion\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x12\n\x05\x65qual\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x0f\n\x07trouble\x18\x03 \x01(\tB\x08\n\x06_equal\"B\n\x0fUnsettledBucket\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07made_in\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"t\n\x11ShowAccountsReply\x12/\n\x07regions\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.AccountsOfRegion\x12.\n\x07\x62uckets\x18\x02 \x03(\x0b\x32\x1d.dwd.admin.v1.UnsettledBucket\"5\n\x12MergeBucketRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"C\n\x0cMergedBucket\x12\x0f\n\x07made_in\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x13\n\x0b\x64ifferences\x18\x03 \x03(\t\"]\n\x10MergeBucketReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12*\n\x06merged\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.MergedBucket2\xa9\x08\n\x07Regions\x12\x66\n\nInitRegion\x12\x1f.dwd.admin.v1.InitRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/federation:\x01*\x12}\n\x0cInviteRegion\x12!.dwd.admin.v1.InviteRegionRequest\x1a\x1f.dwd.admin.v1.InviteRegionReply\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/federation/invitations:\x01*\x12q\n\nJoinRegion\x12\x1f.dwd.admin.v1.JoinRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"(\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/federation/membership:\x01*\x12t\n\x0cSecedeRegion\x12!.dwd.admin.v1.SecedeRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"\'\x82\xd3\xe4\x93\x02!\"\x1c/api/v1/federation/secession:\x01*\x12y\n\rBelieveRoster\x12\".dwd.admin.v1.BelieveRosterRequest\x1a\x1e.dwd.admin.v1.ListRegionsReply\"$\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/federation/roster:\x01*\x12h\n\x0bListRegions\x12 .dwd.admin.v1.ListRegionsRequest\x1a\x1e.dwd.admin.v1.ListRegionsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/regions\x12h\n\tSetRegion\x12\x1e.dwd.admin.v1.SetRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/regions/{name}:\x01*\x12w\n\x0cShowAccounts\x12!.dwd.admin.v1.ShowAccountsRequest\x1a\x1f.dwd.admin.v1.ShowAccountsReply\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/federation/accounts\x12\x85\x01\n\x0bMergeBucket\x12 .dwd.admin.v1.MergeBucketRequest\x1a\x1e.dwd.admin.v1.MergeBucketReply\"4\x82\xd3\xe4\x93\x02.\")/api/v1/federation/buckets/{bucket}/merge:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/regions.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"W\n\x11InitRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x10\n\x08priority\x18\x03 \x01(\x05\x12\x0f\n\x07untried\x18\x04 \x01(\x08\"W\n\x13InviteRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07witness\x18\x02 \x01(\x08\x12\x10\n\x08priority\x18\x03 \x01(\x05\x12\x0f\n\x07minutes\x18\x04 \x01(\r\";\n\x11InviteRegionReply\x12\r\n\x05token\x18\x01 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x02 \x01(\x03\"U\n\x11JoinRegionRequest\x12\r\n\x05token\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x0f\n\x07untried\x18\x03 \x01(\x08\x12\r\n\x05merge\x18\x04 \x03(\t\"\x15\n\x13SecedeRegionRequest\"+\n\x14\x42\x65lieveRosterRequest\x12\x13\n\x0b\x66ingerprint\x18\x01 \x01(\t\"\xcf\x02\n\nRegionInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0f\n\x07\x63luster\x18\x03 \x01(\t\x12\r\n\x05\x65poch\x18\x04 \x01(\x03\x12\r\n\x05state\x18\x05 \x01(\t\x12\x0f\n\x07witness\x18\x06 \x01(\x08\x12\x10\n\x08priority\x18\x07 \x01(\x05\x12\x11\n\tendpoints\x18\x08 \x03(\t\x12\x0e\n\x06labels\x18\t \x03(\t\x12\x0e\n\x06s3_url\x18\x14 \x01(\t\x12\x13\n\x0b\x61uthorities\x18\n \x03(\t\x12\x0b\n\x03own\x18\x0b \x01(\x08\x12\x1f\n\x12round_trip_seconds\x18\x0c \x01(\x01H\x00\x88\x01\x01\x12\x0f\n\x07trouble\x18\r \x01(\t\x12\x0f\n\x07seeding\x18\x17 \x01(\x08\x12\x15\n\rclients_go_to\x18\x15 \x01(\t\x12\x0b\n\x03job\x18\x16 \x01(\tB\x15\n\x13_round_trip_seconds\"\x14\n\x12ListRegionsRequest\"O\n\x10ListRegionsReply\x12)\n\x07regions\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RegionInfo\x12\x10\n\x08revision\x18\x02 \x01(\x03\"\xa7\x01\n\x10SetRegionRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tendpoints\x18\x02 \x03(\t\x12\x15\n\x08priority\x18\x03 \x01(\x05H\x00\x88\x01\x01\x12\x0e\n\x06labels\x18\x04 \x03(\t\x12\x13\n\x06s3_url\x18\x14 \x01(\tH\x01\x88\x01\x01\x12\x13\n\x06paused\x18\x05 \x01(\x08H\x02\x88\x01\x01\x42\x0b\n\t_priorityB\t\n\x07_s3_urlB\t\n\x07_paused\"\x15\n\x13ShowAccountsRequest\"Q\n\x10\x41\x63\x63ountsOfRegion\x12\x0e\n\x06region\x18\x01 \x01(\t\x12\x12\n\x05\x65qual\x18\x02 \x01(\x08H\x00\x88\x01\x01\x12\x0f\n\x07trouble\x18\x03 \x01(\tB\x08\n\x06_equal\"B\n\x0fUnsettledBucket\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07made_in\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"t\n\x11ShowAccountsReply\x12/\n\x07regions\x18\x01 \x03(\x0b\x32\x1e.dwd.admin.v1.AccountsOfRegion\x12.\n\x07\x62uckets\x18\x02 \x03(\x0b\x32\x1d.dwd.admin.v1.UnsettledBucket\"5\n\x12MergeBucketRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"C\n\x0cMergedBucket\x12\x0f\n\x07made_in\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12\x13\n\x0b\x64ifferences\x18\x03 \x03(\t\"]\n\x10MergeBucketReply\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05owner\x18\x02 \x01(\t\x12*\n\x06merged\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.MergedBucket2\xf5\x08\n\x07Regions\x12o\n\nInitRegion\x12\x1f.dwd.admin.v1.InitRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"&\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/federation:\x01*\x12\x84\x01\n\x0cInviteRegion\x12!.dwd.admin.v1.InviteRegionRequest\x1a\x1f.dwd.admin.v1.InviteRegionReply\"0\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/federation/invitations:\x01*\x12x\n\nJoinRegion\x12\x1f.dwd.admin.v1.JoinRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"/\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/federation/membership:\x01*\x12}\n\x0cSecedeRegion\x12!.dwd.admin.v1.SecedeRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\"0\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02!\"\x1c/api/v1/federation/secession:\x01*\x12\x82\x01\n\rBelieveRoster\x12\".dwd.admin.v1.BelieveRosterRequest\x1a\x1e.dwd.admin.v1.ListRegionsReply\"-\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/federation/roster:\x01*\x12q\n\x0bListRegions\x12 .dwd.admin.v1.ListRegionsRequest\x1a\x1e.dwd.admin.v1.ListRegionsReply\" \x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/regions\x12p\n\tSetRegion\x12\x1e.dwd.admin.v1.SetRegionRequest\x1a\x18.dwd.admin.v1.RegionInfo\")\x8a\xb5\x18\x04\n\x02\x02\x03\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/regions/{name}:\x01*\x12~\n\x0cShowAccounts\x12!.dwd.admin.v1.ShowAccountsRequest\x1a\x1f.dwd.admin.v1.ShowAccountsReply\"*\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/federation/accounts\x12\x8e\x01\n\x0bMergeBucket\x12 .dwd.admin.v1.MergeBucketRequest\x1a\x1e.dwd.admin.v1.MergeBucketReply\"=\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02.\")/api/v1/federation/buckets/{bucket}/merge:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,57 +34,57 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.regions_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REGIONS'].methods_by_name['InitRegion']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['InitRegion']._serialized_options = b'\202\323\344\223\002\027\"\022/api/v1/federation:\001*'
+  _globals['_REGIONS'].methods_by_name['InitRegion']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\027\"\022/api/v1/federation:\001*'
   _globals['_REGIONS'].methods_by_name['InviteRegion']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['InviteRegion']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/federation/invitations:\001*'
+  _globals['_REGIONS'].methods_by_name['InviteRegion']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002#\"\036/api/v1/federation/invitations:\001*'
   _globals['_REGIONS'].methods_by_name['JoinRegion']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['JoinRegion']._serialized_options = b'\202\323\344\223\002\"\"\035/api/v1/federation/membership:\001*'
+  _globals['_REGIONS'].methods_by_name['JoinRegion']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\"\"\035/api/v1/federation/membership:\001*'
   _globals['_REGIONS'].methods_by_name['SecedeRegion']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['SecedeRegion']._serialized_options = b'\202\323\344\223\002!\"\034/api/v1/federation/secession:\001*'
+  _globals['_REGIONS'].methods_by_name['SecedeRegion']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002!\"\034/api/v1/federation/secession:\001*'
   _globals['_REGIONS'].methods_by_name['BelieveRoster']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['BelieveRoster']._serialized_options = b'\202\323\344\223\002\036\"\031/api/v1/federation/roster:\001*'
+  _globals['_REGIONS'].methods_by_name['BelieveRoster']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\036\"\031/api/v1/federation/roster:\001*'
   _globals['_REGIONS'].methods_by_name['ListRegions']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['ListRegions']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/regions'
+  _globals['_REGIONS'].methods_by_name['ListRegions']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\021\022\017/api/v1/regions'
   _globals['_REGIONS'].methods_by_name['SetRegion']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['SetRegion']._serialized_options = b'\202\323\344\223\002\033\032\026/api/v1/regions/{name}:\001*'
+  _globals['_REGIONS'].methods_by_name['SetRegion']._serialized_options = b'\212\265\030\004\n\002\002\003\202\323\344\223\002\033\032\026/api/v1/regions/{name}:\001*'
   _globals['_REGIONS'].methods_by_name['ShowAccounts']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['ShowAccounts']._serialized_options = b'\202\323\344\223\002\035\022\033/api/v1/federation/accounts'
+  _globals['_REGIONS'].methods_by_name['ShowAccounts']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\035\022\033/api/v1/federation/accounts'
   _globals['_REGIONS'].methods_by_name['MergeBucket']._loaded_options = None
-  _globals['_REGIONS'].methods_by_name['MergeBucket']._serialized_options = b'\202\323\344\223\002.\")/api/v1/federation/buckets/{bucket}/merge:\001*'
-  _globals['_INITREGIONREQUEST']._serialized_start=74
-  _globals['_INITREGIONREQUEST']._serialized_end=161
-  _globals['_INVITEREGIONREQUEST']._serialized_start=163
-  _globals['_INVITEREGIONREQUEST']._serialized_end=250
-  _globals['_INVITEREGIONREPLY']._serialized_start=252
-  _globals['_INVITEREGIONREPLY']._serialized_end=311
-  _globals['_JOINREGIONREQUEST']._serialized_start=313
-  _globals['_JOINREGIONREQUEST']._serialized_end=398
-  _globals['_SECEDEREGIONREQUEST']._serialized_start=400
-  _globals['_SECEDEREGIONREQUEST']._serialized_end=421
-  _globals['_BELIEVEROSTERREQUEST']._serialized_start=423
-  _globals['_BELIEVEROSTERREQUEST']._serialized_end=466
-  _globals['_REGIONINFO']._serialized_start=469
-  _globals['_REGIONINFO']._serialized_end=804
-  _globals['_LISTREGIONSREQUEST']._serialized_start=806
-  _globals['_LISTREGIONSREQUEST']._serialized_end=826
-  _globals['_LISTREGIONSREPLY']._serialized_start=828
-  _globals['_LISTREGIONSREPLY']._serialized_end=907
-  _globals['_SETREGIONREQUEST']._serialized_start=910
-  _globals['_SETREGIONREQUEST']._serialized_end=1077
-  _globals['_SHOWACCOUNTSREQUEST']._serialized_start=1079
-  _globals['_SHOWACCOUNTSREQUEST']._serialized_end=1100
-  _globals['_ACCOUNTSOFREGION']._serialized_start=1102
-  _globals['_ACCOUNTSOFREGION']._serialized_end=1183
-  _globals['_UNSETTLEDBUCKET']._serialized_start=1185
-  _globals['_UNSETTLEDBUCKET']._serialized_end=1251
-  _globals['_SHOWACCOUNTSREPLY']._serialized_start=1253
-  _globals['_SHOWACCOUNTSREPLY']._serialized_end=1369
-  _globals['_MERGEBUCKETREQUEST']._serialized_start=1371
-  _globals['_MERGEBUCKETREQUEST']._serialized_end=1424
-  _globals['_MERGEDBUCKET']._serialized_start=1426
-  _globals['_MERGEDBUCKET']._serialized_end=1493
-  _globals['_MERGEBUCKETREPLY']._serialized_start=1495
-  _globals['_MERGEBUCKETREPLY']._serialized_end=1588
-  _globals['_REGIONS']._serialized_start=1591
-  _globals['_REGIONS']._serialized_end=2656
+  _globals['_REGIONS'].methods_by_name['MergeBucket']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002.\")/api/v1/federation/buckets/{bucket}/merge:\001*'
+  _globals['_INITREGIONREQUEST']._serialized_start=102
+  _globals['_INITREGIONREQUEST']._serialized_end=189
+  _globals['_INVITEREGIONREQUEST']._serialized_start=191
+  _globals['_INVITEREGIONREQUEST']._serialized_end=278
+  _globals['_INVITEREGIONREPLY']._serialized_start=280
+  _globals['_INVITEREGIONREPLY']._serialized_end=339
+  _globals['_JOINREGIONREQUEST']._serialized_start=341
+  _globals['_JOINREGIONREQUEST']._serialized_end=426
+  _globals['_SECEDEREGIONREQUEST']._serialized_start=428
+  _globals['_SECEDEREGIONREQUEST']._serialized_end=449
+  _globals['_BELIEVEROSTERREQUEST']._serialized_start=451
+  _globals['_BELIEVEROSTERREQUEST']._serialized_end=494
+  _globals['_REGIONINFO']._serialized_start=497
+  _globals['_REGIONINFO']._serialized_end=832
+  _globals['_LISTREGIONSREQUEST']._serialized_start=834
+  _globals['_LISTREGIONSREQUEST']._serialized_end=854
+  _globals['_LISTREGIONSREPLY']._serialized_start=856
+  _globals['_LISTREGIONSREPLY']._serialized_end=935
+  _globals['_SETREGIONREQUEST']._serialized_start=938
+  _globals['_SETREGIONREQUEST']._serialized_end=1105
+  _globals['_SHOWACCOUNTSREQUEST']._serialized_start=1107
+  _globals['_SHOWACCOUNTSREQUEST']._serialized_end=1128
+  _globals['_ACCOUNTSOFREGION']._serialized_start=1130
+  _globals['_ACCOUNTSOFREGION']._serialized_end=1211
+  _globals['_UNSETTLEDBUCKET']._serialized_start=1213
+  _globals['_UNSETTLEDBUCKET']._serialized_end=1279
+  _globals['_SHOWACCOUNTSREPLY']._serialized_start=1281
+  _globals['_SHOWACCOUNTSREPLY']._serialized_end=1397
+  _globals['_MERGEBUCKETREQUEST']._serialized_start=1399
+  _globals['_MERGEBUCKETREQUEST']._serialized_end=1452
+  _globals['_MERGEDBUCKET']._serialized_start=1454
+  _globals['_MERGEDBUCKET']._serialized_end=1521
+  _globals['_MERGEBUCKETREPLY']._serialized_start=1523
+  _globals['_MERGEBUCKETREPLY']._serialized_end=1616
+  _globals['_REGIONS']._serialized_start=1619
+  _globals['_REGIONS']._serialized_end=2760
 # @@protoc_insertion_point(module_scope)

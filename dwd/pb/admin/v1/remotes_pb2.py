@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/remotes.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xf4\x01\n\x10SetRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x19\n\x0cvirtual_host\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x16\n\tauthority\x18\x05 \x01(\x0cH\x01\x88\x01\x01\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x12\n\nsecret_key\x18\t \x01(\t\x12\x15\n\rsession_token\x18\n \x01(\tB\x0f\n\r_virtual_hostB\x0c\n\n_authority\"\xed\x01\n\nRemoteInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x15\n\rown_authority\x18\x05 \x01(\x08\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\nchanged_by\x18\n \x01(\t\x12\x0e\n\x06probed\x18\x0b \x01(\x08\x12\x10\n\x08supports\x18\x0c \x03(\t\"\x14\n\x12ListRemotesRequest\"=\n\x10ListRemotesReply\x12)\n\x07remotes\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RemoteInfo\"(\n\x18ListRemoteBucketsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x16ListRemoteBucketsReply\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\"<\n\x1cGetRemoteBucketPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"&\n\x12RemoteBucketPolicy\x12\x10\n\x08\x64ocument\x18\x01 \x01(\t\"#\n\x13RemoveRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveRemoteReply\"\x14\n\x12ListMirrorsRequest\"\xdc\x02\n\nMirrorInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x15\n\revery_seconds\x18\x05 \x01(\x03\x12\x18\n\x0blag_seconds\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x14\n\x0cnext_unix_ms\x18\x07 \x01(\x03\x12\x0f\n\x07objects\x18\x08 \x01(\x03\x12\r\n\x05\x62ytes\x18\t \x01(\x03\x12\x0e\n\x06\x63opied\x18\n \x01(\x03\x12\x14\n\x0c\x63opied_bytes\x18\x0b \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x0c \x01(\x03\x12\x10\n\x08troubles\x18\r \x01(\x03\x12\x11\n\twaits_for\x18\x0e \x01(\t\x12\x0e\n\x06health\x18\x0f \x01(\t\x12\x17\n\x0f\x63hecked_unix_ms\x18\x10 \x01(\x03\x12\x16\n\x0e\x66oreign_writes\x18\x11 \x01(\x03\x42\x0e\n\x0c_lag_seconds\"=\n\x10ListMirrorsReply\x12)\n\x07mirrors\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MirrorInfo\"\\\n\x1eListTransferDifferencesRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"a\n\x12TransferDifference\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\"i\n\x1cListTransferDifferencesReply\x12\x35\n\x0b\x64ifferences\x18\x01 \x03(\x0b\x32 .dwd.admin.v1.TransferDifference\x12\x12\n\nnext_after\x18\x02 \x01(\t2\x9b\x07\n\x07Remotes\x12h\n\tSetRemote\x12\x1e.dwd.admin.v1.SetRemoteRequest\x1a\x18.dwd.admin.v1.RemoteInfo\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/remotes/{name}:\x01*\x12h\n\x0bListRemotes\x12 .dwd.admin.v1.ListRemotesRequest\x1a\x1e.dwd.admin.v1.ListRemotesReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/remotes\x12r\n\x0cRemoveRemote\x12!.dwd.admin.v1.RemoveRemoteRequest\x1a\x1f.dwd.admin.v1.RemoveRemoteReply\"\x1e\x82\xd3\xe4\x93\x02\x18*\x16/api/v1/remotes/{name}\x12\x89\x01\n\x11ListRemoteBuckets\x12&.dwd.admin.v1.ListRemoteBucketsRequest\x1a$.dwd.admin.v1.ListRemoteBucketsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/remotes/{name}/buckets\x12\x9d\x01\n\x15GetRemoteBucketPolicy\x12*.dwd.admin.v1.GetRemoteBucketPolicyRequest\x1a .dwd.admin.v1.RemoteBucketPolicy\"6\x82\xd3\xe4\x93\x02\x30\x12./api/v1/remotes/{name}/buckets/{bucket}/policy\x12h\n\x0bListMirrors\x12 .dwd.admin.v1.ListMirrorsRequest\x1a\x1e.dwd.admin.v1.ListMirrorsReply\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/mirrors\x12\xb1\x01\n\x17ListTransferDifferences\x12,.dwd.admin.v1.ListTransferDifferencesRequest\x1a*.dwd.admin.v1.ListTransferDifferencesReply\"<\x82\xd3\xe4\x93\x02\x36\x12\x34/api/v1/buckets/{bucket}/transfers/{job}/differencesb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/remotes.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xf4\x01\n\x10SetRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x19\n\x0cvirtual_host\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x16\n\tauthority\x18\x05 \x01(\x0cH\x01\x88\x01\x01\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x12\n\nsecret_key\x18\t \x01(\t\x12\x15\n\rsession_token\x18\n \x01(\tB\x0f\n\r_virtual_hostB\x0c\n\n_authority\"\xed\x01\n\nRemoteInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x02 \x01(\t\x12\x0e\n\x06region\x18\x03 \x01(\t\x12\x14\n\x0cvirtual_host\x18\x04 \x01(\x08\x12\x15\n\rown_authority\x18\x05 \x01(\x08\x12\x0e\n\x06source\x18\x06 \x01(\t\x12\x0f\n\x07profile\x18\x07 \x01(\t\x12\x12\n\naccess_key\x18\x08 \x01(\t\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\nchanged_by\x18\n \x01(\t\x12\x0e\n\x06probed\x18\x0b \x01(\x08\x12\x10\n\x08supports\x18\x0c \x03(\t\"\x14\n\x12ListRemotesRequest\"=\n\x10ListRemotesReply\x12)\n\x07remotes\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.RemoteInfo\"(\n\x18ListRemoteBucketsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\")\n\x16ListRemoteBucketsReply\x12\x0f\n\x07\x62uckets\x18\x01 \x03(\t\"<\n\x1cGetRemoteBucketPolicyRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"&\n\x12RemoteBucketPolicy\x12\x10\n\x08\x64ocument\x18\x01 \x01(\t\"#\n\x13RemoveRemoteRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x13\n\x11RemoveRemoteReply\"\x14\n\x12ListMirrorsRequest\"\xdc\x02\n\nMirrorInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\x0e\n\x06source\x18\x03 \x01(\t\x12\x0e\n\x06target\x18\x04 \x01(\t\x12\x15\n\revery_seconds\x18\x05 \x01(\x03\x12\x18\n\x0blag_seconds\x18\x06 \x01(\x01H\x00\x88\x01\x01\x12\x14\n\x0cnext_unix_ms\x18\x07 \x01(\x03\x12\x0f\n\x07objects\x18\x08 \x01(\x03\x12\r\n\x05\x62ytes\x18\t \x01(\x03\x12\x0e\n\x06\x63opied\x18\n \x01(\x03\x12\x14\n\x0c\x63opied_bytes\x18\x0b \x01(\x03\x12\x0f\n\x07\x64\x65leted\x18\x0c \x01(\x03\x12\x10\n\x08troubles\x18\r \x01(\x03\x12\x11\n\twaits_for\x18\x0e \x01(\t\x12\x0e\n\x06health\x18\x0f \x01(\t\x12\x17\n\x0f\x63hecked_unix_ms\x18\x10 \x01(\x03\x12\x16\n\x0e\x66oreign_writes\x18\x11 \x01(\x03\x42\x0e\n\x0c_lag_seconds\"=\n\x10ListMirrorsReply\x12)\n\x07mirrors\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.MirrorInfo\"\\\n\x1eListTransferDifferencesRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06prefix\x18\x03 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\"a\n\x12TransferDifference\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x0e\n\x06reason\x18\x05 \x01(\t\"i\n\x1cListTransferDifferencesReply\x12\x35\n\x0b\x64ifferences\x18\x01 \x03(\x0b\x32 .dwd.admin.v1.TransferDifference\x12\x12\n\nnext_after\x18\x02 \x01(\t2\xd4\x07\n\x07Remotes\x12p\n\tSetRemote\x12\x1e.dwd.admin.v1.SetRemoteRequest\x1a\x18.dwd.admin.v1.RemoteInfo\")\x8a\xb5\x18\x04\n\x02\x02\x03\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/remotes/{name}:\x01*\x12o\n\x0bListRemotes\x12 .dwd.admin.v1.ListRemotesRequest\x1a\x1e.dwd.admin.v1.ListRemotesReply\"\x1e\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/remotes\x12|\n\x0cRemoveRemote\x12!.dwd.admin.v1.RemoveRemoteRequest\x1a\x1f.dwd.admin.v1.RemoveRemoteReply\"(\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x18*\x16/api/v1/remotes/{name}\x12\x90\x01\n\x11ListRemoteBuckets\x12&.dwd.admin.v1.ListRemoteBucketsRequest\x1a$.dwd.admin.v1.ListRemoteBucketsReply\"-\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/remotes/{name}/buckets\x12\xa4\x01\n\x15GetRemoteBucketPolicy\x12*.dwd.admin.v1.GetRemoteBucketPolicyRequest\x1a .dwd.admin.v1.RemoteBucketPolicy\"=\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x30\x12./api/v1/remotes/{name}/buckets/{bucket}/policy\x12o\n\x0bListMirrors\x12 .dwd.admin.v1.ListMirrorsRequest\x1a\x1e.dwd.admin.v1.ListMirrorsReply\"\x1e\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/mirrors\x12\xbc\x01\n\x17ListTransferDifferences\x12,.dwd.admin.v1.ListTransferDifferencesRequest\x1a*.dwd.admin.v1.ListTransferDifferencesReply\"G\x8a\xb5\x18\x07\n\x03\x02\x03\x04(\x02\x82\xd3\xe4\x93\x02\x36\x12\x34/api/v1/buckets/{bucket}/transfers/{job}/differencesb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,51 +34,51 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.remotes_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REMOTES'].methods_by_name['SetRemote']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['SetRemote']._serialized_options = b'\202\323\344\223\002\033\032\026/api/v1/remotes/{name}:\001*'
+  _globals['_REMOTES'].methods_by_name['SetRemote']._serialized_options = b'\212\265\030\004\n\002\002\003\202\323\344\223\002\033\032\026/api/v1/remotes/{name}:\001*'
   _globals['_REMOTES'].methods_by_name['ListRemotes']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['ListRemotes']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/remotes'
+  _globals['_REMOTES'].methods_by_name['ListRemotes']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\021\022\017/api/v1/remotes'
   _globals['_REMOTES'].methods_by_name['RemoveRemote']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['RemoveRemote']._serialized_options = b'\202\323\344\223\002\030*\026/api/v1/remotes/{name}'
+  _globals['_REMOTES'].methods_by_name['RemoveRemote']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\030*\026/api/v1/remotes/{name}'
   _globals['_REMOTES'].methods_by_name['ListRemoteBuckets']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['ListRemoteBuckets']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/remotes/{name}/buckets'
+  _globals['_REMOTES'].methods_by_name['ListRemoteBuckets']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002 \022\036/api/v1/remotes/{name}/buckets'
   _globals['_REMOTES'].methods_by_name['GetRemoteBucketPolicy']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['GetRemoteBucketPolicy']._serialized_options = b'\202\323\344\223\0020\022./api/v1/remotes/{name}/buckets/{bucket}/policy'
+  _globals['_REMOTES'].methods_by_name['GetRemoteBucketPolicy']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\0020\022./api/v1/remotes/{name}/buckets/{bucket}/policy'
   _globals['_REMOTES'].methods_by_name['ListMirrors']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['ListMirrors']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/mirrors'
+  _globals['_REMOTES'].methods_by_name['ListMirrors']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\021\022\017/api/v1/mirrors'
   _globals['_REMOTES'].methods_by_name['ListTransferDifferences']._loaded_options = None
-  _globals['_REMOTES'].methods_by_name['ListTransferDifferences']._serialized_options = b'\202\323\344\223\0026\0224/api/v1/buckets/{bucket}/transfers/{job}/differences'
-  _globals['_SETREMOTEREQUEST']._serialized_start=75
-  _globals['_SETREMOTEREQUEST']._serialized_end=319
-  _globals['_REMOTEINFO']._serialized_start=322
-  _globals['_REMOTEINFO']._serialized_end=559
-  _globals['_LISTREMOTESREQUEST']._serialized_start=561
-  _globals['_LISTREMOTESREQUEST']._serialized_end=581
-  _globals['_LISTREMOTESREPLY']._serialized_start=583
-  _globals['_LISTREMOTESREPLY']._serialized_end=644
-  _globals['_LISTREMOTEBUCKETSREQUEST']._serialized_start=646
-  _globals['_LISTREMOTEBUCKETSREQUEST']._serialized_end=686
-  _globals['_LISTREMOTEBUCKETSREPLY']._serialized_start=688
-  _globals['_LISTREMOTEBUCKETSREPLY']._serialized_end=729
-  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_start=731
-  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_end=791
-  _globals['_REMOTEBUCKETPOLICY']._serialized_start=793
-  _globals['_REMOTEBUCKETPOLICY']._serialized_end=831
-  _globals['_REMOVEREMOTEREQUEST']._serialized_start=833
-  _globals['_REMOVEREMOTEREQUEST']._serialized_end=868
-  _globals['_REMOVEREMOTEREPLY']._serialized_start=870
-  _globals['_REMOVEREMOTEREPLY']._serialized_end=889
-  _globals['_LISTMIRRORSREQUEST']._serialized_start=891
-  _globals['_LISTMIRRORSREQUEST']._serialized_end=911
-  _globals['_MIRRORINFO']._serialized_start=914
-  _globals['_MIRRORINFO']._serialized_end=1262
-  _globals['_LISTMIRRORSREPLY']._serialized_start=1264
-  _globals['_LISTMIRRORSREPLY']._serialized_end=1325
-  _globals['_LISTTRANSFERDIFFERENCESREQUEST']._serialized_start=1327
-  _globals['_LISTTRANSFERDIFFERENCESREQUEST']._serialized_end=1419
-  _globals['_TRANSFERDIFFERENCE']._serialized_start=1421
-  _globals['_TRANSFERDIFFERENCE']._serialized_end=1518
-  _globals['_LISTTRANSFERDIFFERENCESREPLY']._serialized_start=1520
-  _globals['_LISTTRANSFERDIFFERENCESREPLY']._serialized_end=1625
-  _globals['_REMOTES']._serialized_start=1628
-  _globals['_REMOTES']._serialized_end=2551
+  _globals['_REMOTES'].methods_by_name['ListTransferDifferences']._serialized_options = b'\212\265\030\007\n\003\002\003\004(\002\202\323\344\223\0026\0224/api/v1/buckets/{bucket}/transfers/{job}/differences'
+  _globals['_SETREMOTEREQUEST']._serialized_start=103
+  _globals['_SETREMOTEREQUEST']._serialized_end=347
+  _globals['_REMOTEINFO']._serialized_start=350
+  _globals['_REMOTEINFO']._serialized_end=587
+  _globals['_LISTREMOTESREQUEST']._serialized_start=589
+  _globals['_LISTREMOTESREQUEST']._serialized_end=609
+  _globals['_LISTREMOTESREPLY']._serialized_start=611
+  _globals['_LISTREMOTESREPLY']._serialized_end=672
+  _globals['_LISTREMOTEBUCKETSREQUEST']._serialized_start=674
+  _globals['_LISTREMOTEBUCKETSREQUEST']._serialized_end=714
+  _globals['_LISTREMOTEBUCKETSREPLY']._serialized_start=716
+  _globals['_LISTREMOTEBUCKETSREPLY']._serialized_end=757
+  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_start=759
+  _globals['_GETREMOTEBUCKETPOLICYREQUEST']._serialized_end=819
+  _globals['_REMOTEBUCKETPOLICY']._serialized_start=821
+  _globals['_REMOTEBUCKETPOLICY']._serialized_end=859
+  _globals['_REMOVEREMOTEREQUEST']._serialized_start=861
+  _globals['_REMOVEREMOTEREQUEST']._serialized_end=896
+  _globals['_REMOVEREMOTEREPLY']._serialized_start=898
+  _globals['_REMOVEREMOTEREPLY']._serialized_end=917
+  _globals['_LISTMIRRORSREQUEST']._serialized_start=919
+  _globals['_LISTMIRRORSREQUEST']._serialized_end=939
+  _globals['_MIRRORINFO']._serialized_start=942
+  _globals['_MIRRORINFO']._serialized_end=1290
+  _globals['_LISTMIRRORSREPLY']._serialized_start=1292
+  _globals['_LISTMIRRORSREPLY']._serialized_end=1353
+  _globals['_LISTTRANSFERDIFFERENCESREQUEST']._serialized_start=1355
+  _globals['_LISTTRANSFERDIFFERENCESREQUEST']._serialized_end=1447
+  _globals['_TRANSFERDIFFERENCE']._serialized_start=1449
+  _globals['_TRANSFERDIFFERENCE']._serialized_end=1546
+  _globals['_LISTTRANSFERDIFFERENCESREPLY']._serialized_start=1548
+  _globals['_LISTTRANSFERDIFFERENCESREPLY']._serialized_end=1653
+  _globals['_REMOTES']._serialized_start=1656
+  _globals['_REMOTES']._serialized_end=2636
 # @@protoc_insertion_point(module_scope)

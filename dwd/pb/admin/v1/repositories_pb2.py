@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x64wd/admin/v1/repositories.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\x14\x41\x64\x64RepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x12\n\nrecipients\x18\x03 \x03(\t\x12\x0f\n\x07\x65scrows\x18\x04 \x03(\t\x12\x11\n\tlock_days\x18\x05 \x01(\r\x12\x10\n\x08identity\x18\x06 \x01(\t\x12\x11\n\ttake_over\x18\x07 \x01(\x08\x12\x14\n\x0cremote_class\x18\x08 \x01(\t\"\x94\x02\n\x0eRepositoryInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x11\n\tread_only\x18\x03 \x01(\x08\x12\x15\n\radded_unix_ms\x18\x04 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x05 \x01(\t\x12(\n\x06upkeep\x18\x06 \x03(\x0b\x32\x18.dwd.admin.v1.UpkeepInfo\x12\x0e\n\x06\x61larms\x18\x07 \x03(\t\x12\x13\n\x0b\x66ingerprint\x18\x08 \x01(\t\x12\r\n\x05owner\x18\t \x01(\t\x12\x12\n\nrecipients\x18\n \x03(\t\x12\x0f\n\x07\x65scrows\x18\x0b \x03(\t\x12\x11\n\tlock_days\x18\x0c \x01(\r\x12\x10\n\x08warnings\x18\r \x03(\t\"\x9e\x01\n\nUpkeepInfo\x12\x0c\n\x04work\x18\x01 \x01(\t\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x14\n\x0cnext_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07verdict\x18\x04 \x01(\t\x12\x15\n\rended_unix_ms\x18\x05 \x01(\x03\x12\x0f\n\x07summary\x18\x06 \x01(\t\x12\x10\n\x08\x66indings\x18\x07 \x03(\t\x12\x0f\n\x07overdue\x18\x08 \x01(\x08\"\x19\n\x17ListRepositoriesRequest\"K\n\x15ListRepositoriesReply\x12\x32\n\x0crepositories\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.RepositoryInfo\"%\n\x15ShowRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\'\n\x17RemoveRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x17\n\x15RemoveRepositoryReply\"Y\n\x17\x43hangeRecipientsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x61\x64\x64\x18\x02 \x03(\t\x12\x13\n\x0b\x61\x64\x64_escrows\x18\x03 \x03(\t\x12\x0e\n\x06remove\x18\x04 \x03(\t\"O\n\x15ScheduleUpkeepRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04work\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\"\'\n\x17UnlockRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x15UnlockRepositoryReply\x12\x0f\n\x07removed\x18\x01 \x01(\r\x12\x0c\n\x04kept\x18\x02 \x01(\r\"B\n\x12ListBackupsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\x12\x0e\n\x06policy\x18\x03 \x01(\t\"\xa6\x01\n\x10ListBackupsReply\x12+\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.StoredBackup\x12+\n\x07windows\x18\x02 \x03(\x0b\x32\x1a.dwd.admin.v1.RecoverySpan\x12(\n\x04gaps\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.RecoverySpan\x12\x0e\n\x06\x64\x61mage\x18\x04 \x03(\t\"\xa8\x02\n\x0cStoredBackup\x12\x0e\n\x06\x62\x61\x63kup\x18\x01 \x01(\t\x12\x0e\n\x06policy\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\t\x12\x13\n\x0b\x63ut_unix_ms\x18\x05 \x01(\x03\x12\x10\n\x08versions\x18\x06 \x01(\x03\x12\x14\n\x0cobject_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bmerkle_root\x18\x08 \x01(\t\x12\x14\n\x0c\x63ontent_root\x18\t \x01(\t\x12\x12\n\nlegal_hold\x18\n \x01(\t\x12\x1c\n\x14locked_until_unix_ms\x18\x0b \x01(\x03\x12\x0b\n\x03job\x18\x0c \x01(\t\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\r \x01(\x03\x12\x0f\n\x07took_ms\x18\x0e \x01(\x03\x12\x0b\n\x03gap\x18\x0f \x01(\t\"X\n\x0cRecoverySpan\x12\x0e\n\x06policy\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0e\n\x06reason\x18\x04 \x01(\t\"R\n\x11HoldBackupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07release\x18\x04 \x01(\x08\"\x1e\n\x0fHoldBackupReply\x12\x0b\n\x03job\x18\x01 \x01(\t\"7\n\x15ProbeDirectoryRequest\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\"\x15\n\x13ProbeDirectoryReply2\xda\n\n\x0cRepositories\x12\x80\x01\n\rAddRepository\x12\".dwd.admin.v1.AddRepositoryRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"-\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/backup/repositories/{name}:\x01*\x12\x83\x01\n\x10ListRepositories\x12%.dwd.admin.v1.ListRepositoriesRequest\x1a#.dwd.admin.v1.ListRepositoriesReply\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/backup/repositories\x12\x7f\n\x0eShowRepository\x12#.dwd.admin.v1.ShowRepositoryRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"*\x82\xd3\xe4\x93\x02$\x12\"/api/v1/backup/repositories/{name}\x12\x8a\x01\n\x10RemoveRepository\x12%.dwd.admin.v1.RemoveRepositoryRequest\x1a#.dwd.admin.v1.RemoveRepositoryReply\"*\x82\xd3\xe4\x93\x02$*\"/api/v1/backup/repositories/{name}\x12\x91\x01\n\x10\x43hangeRecipients\x12%.dwd.admin.v1.ChangeRecipientsRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"8\x82\xd3\xe4\x93\x02\x32\"-/api/v1/backup/repositories/{name}/recipients:\x01*\x12\x93\x01\n\x0eScheduleUpkeep\x12#.dwd.admin.v1.ScheduleUpkeepRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\">\x82\xd3\xe4\x93\x02\x38\x1a\x33/api/v1/backup/repositories/{name}/schedules/{work}:\x01*\x12\x94\x01\n\x10UnlockRepository\x12%.dwd.admin.v1.UnlockRepositoryRequest\x1a#.dwd.admin.v1.UnlockRepositoryReply\"4\x82\xd3\xe4\x93\x02.\")/api/v1/backup/repositories/{name}/unlock:\x01*\x12\x83\x01\n\x0bListBackups\x12 .dwd.admin.v1.ListBackupsRequest\x1a\x1e.dwd.admin.v1.ListBackupsReply\"2\x82\xd3\xe4\x93\x02,\x12*/api/v1/backup/repositories/{name}/backups\x12\x91\x01\n\nHoldBackup\x12\x1f.dwd.admin.v1.HoldBackupRequest\x1a\x1d.dwd.admin.v1.HoldBackupReply\"C\x82\xd3\xe4\x93\x02=\x1a\x38/api/v1/backup/repositories/{name}/backups/{backup}/hold:\x01*\x12X\n\x0eProbeDirectory\x12#.dwd.admin.v1.ProbeDirectoryRequest\x1a!.dwd.admin.v1.ProbeDirectoryReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1f\x64wd/admin/v1/repositories.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\x14\x41\x64\x64RepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x12\n\nrecipients\x18\x03 \x03(\t\x12\x0f\n\x07\x65scrows\x18\x04 \x03(\t\x12\x11\n\tlock_days\x18\x05 \x01(\r\x12\x10\n\x08identity\x18\x06 \x01(\t\x12\x11\n\ttake_over\x18\x07 \x01(\x08\x12\x14\n\x0cremote_class\x18\x08 \x01(\t\"\x94\x02\n\x0eRepositoryInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x10\n\x08location\x18\x02 \x01(\t\x12\x11\n\tread_only\x18\x03 \x01(\x08\x12\x15\n\radded_unix_ms\x18\x04 \x01(\x03\x12\x10\n\x08\x61\x64\x64\x65\x64_by\x18\x05 \x01(\t\x12(\n\x06upkeep\x18\x06 \x03(\x0b\x32\x18.dwd.admin.v1.UpkeepInfo\x12\x0e\n\x06\x61larms\x18\x07 \x03(\t\x12\x13\n\x0b\x66ingerprint\x18\x08 \x01(\t\x12\r\n\x05owner\x18\t \x01(\t\x12\x12\n\nrecipients\x18\n \x03(\t\x12\x0f\n\x07\x65scrows\x18\x0b \x03(\t\x12\x11\n\tlock_days\x18\x0c \x01(\r\x12\x10\n\x08warnings\x18\r \x03(\t\"\x9e\x01\n\nUpkeepInfo\x12\x0c\n\x04work\x18\x01 \x01(\t\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x14\n\x0cnext_unix_ms\x18\x03 \x01(\x03\x12\x0f\n\x07verdict\x18\x04 \x01(\t\x12\x15\n\rended_unix_ms\x18\x05 \x01(\x03\x12\x0f\n\x07summary\x18\x06 \x01(\t\x12\x10\n\x08\x66indings\x18\x07 \x03(\t\x12\x0f\n\x07overdue\x18\x08 \x01(\x08\"\x19\n\x17ListRepositoriesRequest\"K\n\x15ListRepositoriesReply\x12\x32\n\x0crepositories\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.RepositoryInfo\"%\n\x15ShowRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\'\n\x17RemoveRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x17\n\x15RemoveRepositoryReply\"Y\n\x17\x43hangeRecipientsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x61\x64\x64\x18\x02 \x03(\t\x12\x13\n\x0b\x61\x64\x64_escrows\x18\x03 \x03(\t\x12\x0e\n\x06remove\x18\x04 \x03(\t\"O\n\x15ScheduleUpkeepRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04work\x18\x02 \x01(\t\x12\x0c\n\x04\x63ron\x18\x03 \x01(\t\x12\x0c\n\x04zone\x18\x04 \x01(\t\"\'\n\x17UnlockRepositoryRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x15UnlockRepositoryReply\x12\x0f\n\x07removed\x18\x01 \x01(\r\x12\x0c\n\x04kept\x18\x02 \x01(\r\"B\n\x12ListBackupsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\x12\x0e\n\x06policy\x18\x03 \x01(\t\"\xa6\x01\n\x10ListBackupsReply\x12+\n\x07\x62\x61\x63kups\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.StoredBackup\x12+\n\x07windows\x18\x02 \x03(\x0b\x32\x1a.dwd.admin.v1.RecoverySpan\x12(\n\x04gaps\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.RecoverySpan\x12\x0e\n\x06\x64\x61mage\x18\x04 \x03(\t\"\xa8\x02\n\x0cStoredBackup\x12\x0e\n\x06\x62\x61\x63kup\x18\x01 \x01(\t\x12\x0e\n\x06policy\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0e\n\x06prefix\x18\x04 \x01(\t\x12\x13\n\x0b\x63ut_unix_ms\x18\x05 \x01(\x03\x12\x10\n\x08versions\x18\x06 \x01(\x03\x12\x14\n\x0cobject_bytes\x18\x07 \x01(\x03\x12\x13\n\x0bmerkle_root\x18\x08 \x01(\t\x12\x14\n\x0c\x63ontent_root\x18\t \x01(\t\x12\x12\n\nlegal_hold\x18\n \x01(\t\x12\x1c\n\x14locked_until_unix_ms\x18\x0b \x01(\x03\x12\x0b\n\x03job\x18\x0c \x01(\t\x12\x13\n\x0b\x61\x64\x64\x65\x64_bytes\x18\r \x01(\x03\x12\x0f\n\x07took_ms\x18\x0e \x01(\x03\x12\x0b\n\x03gap\x18\x0f \x01(\t\"X\n\x0cRecoverySpan\x12\x0e\n\x06policy\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0e\n\x06reason\x18\x04 \x01(\t\"R\n\x11HoldBackupRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\x12\x0f\n\x07release\x18\x04 \x01(\x08\"\x1e\n\x0fHoldBackupReply\x12\x0b\n\x03job\x18\x01 \x01(\t\"7\n\x15ProbeDirectoryRequest\x12\x10\n\x08location\x18\x01 \x01(\t\x12\x0c\n\x04\x66ile\x18\x02 \x01(\t\"\x15\n\x13ProbeDirectoryReply2\xa6\x0b\n\x0cRepositories\x12\x89\x01\n\rAddRepository\x12\".dwd.admin.v1.AddRepositoryRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"6\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\'\x1a\"/api/v1/backup/repositories/{name}:\x01*\x12\x8a\x01\n\x10ListRepositories\x12%.dwd.admin.v1.ListRepositoriesRequest\x1a#.dwd.admin.v1.ListRepositoriesReply\"*\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/backup/repositories\x12\x86\x01\n\x0eShowRepository\x12#.dwd.admin.v1.ShowRepositoryRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"1\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02$\x12\"/api/v1/backup/repositories/{name}\x12\x91\x01\n\x10RemoveRepository\x12%.dwd.admin.v1.RemoveRepositoryRequest\x1a#.dwd.admin.v1.RemoveRepositoryReply\"1\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02$*\"/api/v1/backup/repositories/{name}\x12\x98\x01\n\x10\x43hangeRecipients\x12%.dwd.admin.v1.ChangeRecipientsRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"?\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x32\"-/api/v1/backup/repositories/{name}/recipients:\x01*\x12\x9a\x01\n\x0eScheduleUpkeep\x12#.dwd.admin.v1.ScheduleUpkeepRequest\x1a\x1c.dwd.admin.v1.RepositoryInfo\"E\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x38\x1a\x33/api/v1/backup/repositories/{name}/schedules/{work}:\x01*\x12\x9d\x01\n\x10UnlockRepository\x12%.dwd.admin.v1.UnlockRepositoryRequest\x1a#.dwd.admin.v1.UnlockRepositoryReply\"=\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02.\")/api/v1/backup/repositories/{name}/unlock:\x01*\x12\x8a\x01\n\x0bListBackups\x12 .dwd.admin.v1.ListBackupsRequest\x1a\x1e.dwd.admin.v1.ListBackupsReply\"9\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02,\x12*/api/v1/backup/repositories/{name}/backups\x12\x98\x01\n\nHoldBackup\x12\x1f.dwd.admin.v1.HoldBackupRequest\x1a\x1d.dwd.admin.v1.HoldBackupReply\"J\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02=\x1a\x38/api/v1/backup/repositories/{name}/backups/{backup}/hold:\x01*\x12`\n\x0eProbeDirectory\x12#.dwd.admin.v1.ProbeDirectoryRequest\x1a!.dwd.admin.v1.ProbeDirectoryReply\"\x06\x8a\xb5\x18\x02\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,63 +34,65 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.repositories_p
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_REPOSITORIES'].methods_by_name['AddRepository']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['AddRepository']._serialized_options = b'\202\323\344\223\002\'\032\"/api/v1/backup/repositories/{name}:\001*'
+  _globals['_REPOSITORIES'].methods_by_name['AddRepository']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\'\032\"/api/v1/backup/repositories/{name}:\001*'
   _globals['_REPOSITORIES'].methods_by_name['ListRepositories']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['ListRepositories']._serialized_options = b'\202\323\344\223\002\035\022\033/api/v1/backup/repositories'
+  _globals['_REPOSITORIES'].methods_by_name['ListRepositories']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\035\022\033/api/v1/backup/repositories'
   _globals['_REPOSITORIES'].methods_by_name['ShowRepository']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['ShowRepository']._serialized_options = b'\202\323\344\223\002$\022\"/api/v1/backup/repositories/{name}'
+  _globals['_REPOSITORIES'].methods_by_name['ShowRepository']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002$\022\"/api/v1/backup/repositories/{name}'
   _globals['_REPOSITORIES'].methods_by_name['RemoveRepository']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['RemoveRepository']._serialized_options = b'\202\323\344\223\002$*\"/api/v1/backup/repositories/{name}'
+  _globals['_REPOSITORIES'].methods_by_name['RemoveRepository']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002$*\"/api/v1/backup/repositories/{name}'
   _globals['_REPOSITORIES'].methods_by_name['ChangeRecipients']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['ChangeRecipients']._serialized_options = b'\202\323\344\223\0022\"-/api/v1/backup/repositories/{name}/recipients:\001*'
+  _globals['_REPOSITORIES'].methods_by_name['ChangeRecipients']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\0022\"-/api/v1/backup/repositories/{name}/recipients:\001*'
   _globals['_REPOSITORIES'].methods_by_name['ScheduleUpkeep']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['ScheduleUpkeep']._serialized_options = b'\202\323\344\223\0028\0323/api/v1/backup/repositories/{name}/schedules/{work}:\001*'
+  _globals['_REPOSITORIES'].methods_by_name['ScheduleUpkeep']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\0028\0323/api/v1/backup/repositories/{name}/schedules/{work}:\001*'
   _globals['_REPOSITORIES'].methods_by_name['UnlockRepository']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['UnlockRepository']._serialized_options = b'\202\323\344\223\002.\")/api/v1/backup/repositories/{name}/unlock:\001*'
+  _globals['_REPOSITORIES'].methods_by_name['UnlockRepository']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002.\")/api/v1/backup/repositories/{name}/unlock:\001*'
   _globals['_REPOSITORIES'].methods_by_name['ListBackups']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['ListBackups']._serialized_options = b'\202\323\344\223\002,\022*/api/v1/backup/repositories/{name}/backups'
+  _globals['_REPOSITORIES'].methods_by_name['ListBackups']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002,\022*/api/v1/backup/repositories/{name}/backups'
   _globals['_REPOSITORIES'].methods_by_name['HoldBackup']._loaded_options = None
-  _globals['_REPOSITORIES'].methods_by_name['HoldBackup']._serialized_options = b'\202\323\344\223\002=\0328/api/v1/backup/repositories/{name}/backups/{backup}/hold:\001*'
-  _globals['_ADDREPOSITORYREQUEST']._serialized_start=80
-  _globals['_ADDREPOSITORYREQUEST']._serialized_end=249
-  _globals['_REPOSITORYINFO']._serialized_start=252
-  _globals['_REPOSITORYINFO']._serialized_end=528
-  _globals['_UPKEEPINFO']._serialized_start=531
-  _globals['_UPKEEPINFO']._serialized_end=689
-  _globals['_LISTREPOSITORIESREQUEST']._serialized_start=691
-  _globals['_LISTREPOSITORIESREQUEST']._serialized_end=716
-  _globals['_LISTREPOSITORIESREPLY']._serialized_start=718
-  _globals['_LISTREPOSITORIESREPLY']._serialized_end=793
-  _globals['_SHOWREPOSITORYREQUEST']._serialized_start=795
-  _globals['_SHOWREPOSITORYREQUEST']._serialized_end=832
-  _globals['_REMOVEREPOSITORYREQUEST']._serialized_start=834
-  _globals['_REMOVEREPOSITORYREQUEST']._serialized_end=873
-  _globals['_REMOVEREPOSITORYREPLY']._serialized_start=875
-  _globals['_REMOVEREPOSITORYREPLY']._serialized_end=898
-  _globals['_CHANGERECIPIENTSREQUEST']._serialized_start=900
-  _globals['_CHANGERECIPIENTSREQUEST']._serialized_end=989
-  _globals['_SCHEDULEUPKEEPREQUEST']._serialized_start=991
-  _globals['_SCHEDULEUPKEEPREQUEST']._serialized_end=1070
-  _globals['_UNLOCKREPOSITORYREQUEST']._serialized_start=1072
-  _globals['_UNLOCKREPOSITORYREQUEST']._serialized_end=1111
-  _globals['_UNLOCKREPOSITORYREPLY']._serialized_start=1113
-  _globals['_UNLOCKREPOSITORYREPLY']._serialized_end=1167
-  _globals['_LISTBACKUPSREQUEST']._serialized_start=1169
-  _globals['_LISTBACKUPSREQUEST']._serialized_end=1235
-  _globals['_LISTBACKUPSREPLY']._serialized_start=1238
-  _globals['_LISTBACKUPSREPLY']._serialized_end=1404
-  _globals['_STOREDBACKUP']._serialized_start=1407
-  _globals['_STOREDBACKUP']._serialized_end=1703
-  _globals['_RECOVERYSPAN']._serialized_start=1705
-  _globals['_RECOVERYSPAN']._serialized_end=1793
-  _globals['_HOLDBACKUPREQUEST']._serialized_start=1795
-  _globals['_HOLDBACKUPREQUEST']._serialized_end=1877
-  _globals['_HOLDBACKUPREPLY']._serialized_start=1879
-  _globals['_HOLDBACKUPREPLY']._serialized_end=1909
-  _globals['_PROBEDIRECTORYREQUEST']._serialized_start=1911
-  _globals['_PROBEDIRECTORYREQUEST']._serialized_end=1966
-  _globals['_PROBEDIRECTORYREPLY']._serialized_start=1968
-  _globals['_PROBEDIRECTORYREPLY']._serialized_end=1989
-  _globals['_REPOSITORIES']._serialized_start=1992
-  _globals['_REPOSITORIES']._serialized_end=3362
+  _globals['_REPOSITORIES'].methods_by_name['HoldBackup']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002=\0328/api/v1/backup/repositories/{name}/backups/{backup}/hold:\001*'
+  _globals['_REPOSITORIES'].methods_by_name['ProbeDirectory']._loaded_options = None
+  _globals['_REPOSITORIES'].methods_by_name['ProbeDirectory']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_ADDREPOSITORYREQUEST']._serialized_start=108
+  _globals['_ADDREPOSITORYREQUEST']._serialized_end=277
+  _globals['_REPOSITORYINFO']._serialized_start=280
+  _globals['_REPOSITORYINFO']._serialized_end=556
+  _globals['_UPKEEPINFO']._serialized_start=559
+  _globals['_UPKEEPINFO']._serialized_end=717
+  _globals['_LISTREPOSITORIESREQUEST']._serialized_start=719
+  _globals['_LISTREPOSITORIESREQUEST']._serialized_end=744
+  _globals['_LISTREPOSITORIESREPLY']._serialized_start=746
+  _globals['_LISTREPOSITORIESREPLY']._serialized_end=821
+  _globals['_SHOWREPOSITORYREQUEST']._serialized_start=823
+  _globals['_SHOWREPOSITORYREQUEST']._serialized_end=860
+  _globals['_REMOVEREPOSITORYREQUEST']._serialized_start=862
+  _globals['_REMOVEREPOSITORYREQUEST']._serialized_end=901
+  _globals['_REMOVEREPOSITORYREPLY']._serialized_start=903
+  _globals['_REMOVEREPOSITORYREPLY']._serialized_end=926
+  _globals['_CHANGERECIPIENTSREQUEST']._serialized_start=928
+  _globals['_CHANGERECIPIENTSREQUEST']._serialized_end=1017
+  _globals['_SCHEDULEUPKEEPREQUEST']._serialized_start=1019
+  _globals['_SCHEDULEUPKEEPREQUEST']._serialized_end=1098
+  _globals['_UNLOCKREPOSITORYREQUEST']._serialized_start=1100
+  _globals['_UNLOCKREPOSITORYREQUEST']._serialized_end=1139
+  _globals['_UNLOCKREPOSITORYREPLY']._serialized_start=1141
+  _globals['_UNLOCKREPOSITORYREPLY']._serialized_end=1195
+  _globals['_LISTBACKUPSREQUEST']._serialized_start=1197
+  _globals['_LISTBACKUPSREQUEST']._serialized_end=1263
+  _globals['_LISTBACKUPSREPLY']._serialized_start=1266
+  _globals['_LISTBACKUPSREPLY']._serialized_end=1432
+  _globals['_STOREDBACKUP']._serialized_start=1435
+  _globals['_STOREDBACKUP']._serialized_end=1731
+  _globals['_RECOVERYSPAN']._serialized_start=1733
+  _globals['_RECOVERYSPAN']._serialized_end=1821
+  _globals['_HOLDBACKUPREQUEST']._serialized_start=1823
+  _globals['_HOLDBACKUPREQUEST']._serialized_end=1905
+  _globals['_HOLDBACKUPREPLY']._serialized_start=1907
+  _globals['_HOLDBACKUPREPLY']._serialized_end=1937
+  _globals['_PROBEDIRECTORYREQUEST']._serialized_start=1939
+  _globals['_PROBEDIRECTORYREQUEST']._serialized_end=1994
+  _globals['_PROBEDIRECTORYREPLY']._serialized_start=1996
+  _globals['_PROBEDIRECTORYREPLY']._serialized_end=2017
+  _globals['_REPOSITORIES']._serialized_start=2020
+  _globals['_REPOSITORIES']._serialized_end=3466
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/restores.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x86\x01\n\x18\x45xtendVersionListRequest\x12\x10\n\x08previous\x18\x01 \x01(\t\x12-\n\x08versions\x18\x02 \x03(\x0b\x32\x1b.dwd.admin.v1.ListedVersion\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.ListedRange\"=\n\rListedVersion\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\"Q\n\x0bListedRange\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x13\n\x0blast_bucket\x18\x03 \x01(\t\x12\x10\n\x08last_key\x18\x04 \x01(\t\"$\n\x16\x45xtendVersionListReply\x12\n\n\x02id\x18\x01 \x01(\t\"8\n\x16ThrottleRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x11\n\tbandwidth\x18\x02 \x01(\t\"=\n\x14ThrottleRestoreReply\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x18\n\x10\x62ytes_per_second\x18\x02 \x01(\x04\"6\n\x16ProbeForRestoreRequest\x12\x0c\n\x04repo\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\"6\n\x14ProbeForRestoreReply\x12\x0f\n\x07machine\x18\x01 \x01(\t\x12\r\n\x05\x63ores\x18\x02 \x01(\r\">\n\x13RestoreSliceRequest\x12\r\n\x05order\x18\x01 \x01(\x0c\x12\x18\n\x10\x62ytes_per_second\x18\x02 \x01(\x04\"#\n\x11RestoreSliceReply\x12\x0e\n\x06status\x18\x01 \x01(\x0c\" \n\x11GetRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\x8c\x02\n\x0bRestoreInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04repo\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\t\x12\x19\n\x11recovered_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0fstarted_unix_ms\x18\x06 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x07 \x01(\x03\x12\r\n\x05notes\x18\x08 \x03(\t\x12)\n\x05proof\x18\t \x01(\x0b\x32\x1a.dwd.admin.v1.RestoreProof\x12\x11\n\tremaining\x18\n \x03(\t\x12\x17\n\x0fsettled_unix_ms\x18\x0b \x01(\x03\x12\x0e\n\x06sample\x18\x0c \x01(\t\"\xb2\x02\n\x0cRestoreProof\x12\x0e\n\x06proven\x18\x01 \x01(\x03\x12\x14\n\x0cproven_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06spared\x18\x03 \x01(\x03\x12\x0c\n\x04kept\x18\x04 \x01(\x03\x12\x10\n\x08left_out\x18\x05 \x01(\x03\x12\x12\n\nsaved_root\x18\x06 \x01(\t\x12\x15\n\rrestored_root\x18\x07 \x01(\t\x12\x15\n\rmanifest_root\x18\x08 \x01(\t\x12\x0f\n\x07unsaved\x18\t \x01(\x03\x12\x15\n\runsaved_names\x18\n \x03(\t\x12\x10\n\x08repaired\x18\x0b \x01(\x03\x12\x0f\n\x07missing\x18\x0c \x01(\x03\x12\x10\n\x08outdated\x18\r \x01(\x03\x12\x15\n\rdamaged_files\x18\x0e \x03(\t\x12\x16\n\x0ehas_lost_names\x18\x0f \x01(\x08\"8\n\x1aListMissingVersionsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"\x84\x01\n\x0eMissingVersion\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x13\n\x0blast_bucket\x18\x05 \x01(\t\x12\x10\n\x08last_key\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\"^\n\x18ListMissingVersionsReply\x12.\n\x08versions\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.MissingVersion\x12\x12\n\nnext_after\x18\x02 \x01(\t2\xc7\x05\n\x08Restores\x12h\n\nGetRestore\x12\x1f.dwd.admin.v1.GetRestoreRequest\x1a\x19.dwd.admin.v1.RestoreInfo\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/restores/{job}\x12\x8f\x01\n\x13ListMissingVersions\x12(.dwd.admin.v1.ListMissingVersionsRequest\x1a&.dwd.admin.v1.ListMissingVersionsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/restores/{job}/missing\x12\x83\x01\n\x11\x45xtendVersionList\x12&.dwd.admin.v1.ExtendVersionListRequest\x1a$.dwd.admin.v1.ExtendVersionListReply\" \x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/restore-lists:\x01*\x12\x87\x01\n\x0fThrottleRestore\x12$.dwd.admin.v1.ThrottleRestoreRequest\x1a\".dwd.admin.v1.ThrottleRestoreReply\"*\x82\xd3\xe4\x93\x02$\"\x1f/api/v1/restores/{job}/throttle:\x01*\x12[\n\x0fProbeForRestore\x12$.dwd.admin.v1.ProbeForRestoreRequest\x1a\".dwd.admin.v1.ProbeForRestoreReply\x12R\n\x0cRestoreSlice\x12!.dwd.admin.v1.RestoreSliceRequest\x1a\x1f.dwd.admin.v1.RestoreSliceReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/restores.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x86\x01\n\x18\x45xtendVersionListRequest\x12\x10\n\x08previous\x18\x01 \x01(\t\x12-\n\x08versions\x18\x02 \x03(\x0b\x32\x1b.dwd.admin.v1.ListedVersion\x12)\n\x06ranges\x18\x03 \x03(\x0b\x32\x19.dwd.admin.v1.ListedRange\"=\n\rListedVersion\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\"Q\n\x0bListedRange\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x13\n\x0blast_bucket\x18\x03 \x01(\t\x12\x10\n\x08last_key\x18\x04 \x01(\t\"$\n\x16\x45xtendVersionListReply\x12\n\n\x02id\x18\x01 \x01(\t\"8\n\x16ThrottleRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x11\n\tbandwidth\x18\x02 \x01(\t\"=\n\x14ThrottleRestoreReply\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x18\n\x10\x62ytes_per_second\x18\x02 \x01(\x04\"6\n\x16ProbeForRestoreRequest\x12\x0c\n\x04repo\x18\x01 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x02 \x01(\t\"6\n\x14ProbeForRestoreReply\x12\x0f\n\x07machine\x18\x01 \x01(\t\x12\r\n\x05\x63ores\x18\x02 \x01(\r\">\n\x13RestoreSliceRequest\x12\r\n\x05order\x18\x01 \x01(\x0c\x12\x18\n\x10\x62ytes_per_second\x18\x02 \x01(\x04\"#\n\x11RestoreSliceReply\x12\x0e\n\x06status\x18\x01 \x01(\x0c\" \n\x11GetRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\x8c\x02\n\x0bRestoreInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04repo\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\t\x12\x19\n\x11recovered_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0fstarted_unix_ms\x18\x06 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x07 \x01(\x03\x12\r\n\x05notes\x18\x08 \x03(\t\x12)\n\x05proof\x18\t \x01(\x0b\x32\x1a.dwd.admin.v1.RestoreProof\x12\x11\n\tremaining\x18\n \x03(\t\x12\x17\n\x0fsettled_unix_ms\x18\x0b \x01(\x03\x12\x0e\n\x06sample\x18\x0c \x01(\t\"\xb2\x02\n\x0cRestoreProof\x12\x0e\n\x06proven\x18\x01 \x01(\x03\x12\x14\n\x0cproven_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06spared\x18\x03 \x01(\x03\x12\x0c\n\x04kept\x18\x04 \x01(\x03\x12\x10\n\x08left_out\x18\x05 \x01(\x03\x12\x12\n\nsaved_root\x18\x06 \x01(\t\x12\x15\n\rrestored_root\x18\x07 \x01(\t\x12\x15\n\rmanifest_root\x18\x08 \x01(\t\x12\x0f\n\x07unsaved\x18\t \x01(\x03\x12\x15\n\runsaved_names\x18\n \x03(\t\x12\x10\n\x08repaired\x18\x0b \x01(\x03\x12\x0f\n\x07missing\x18\x0c \x01(\x03\x12\x10\n\x08outdated\x18\r \x01(\x03\x12\x15\n\rdamaged_files\x18\x0e \x03(\t\x12\x16\n\x0ehas_lost_names\x18\x0f \x01(\x08\"8\n\x1aListMissingVersionsRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"\x84\x01\n\x0eMissingVersion\x12\r\n\x05state\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x0f\n\x07version\x18\x04 \x01(\t\x12\x13\n\x0blast_bucket\x18\x05 \x01(\t\x12\x10\n\x08last_key\x18\x06 \x01(\t\x12\x0e\n\x06reason\x18\x07 \x01(\t\"^\n\x18ListMissingVersionsReply\x12.\n\x08versions\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.MissingVersion\x12\x12\n\nnext_after\x18\x02 \x01(\t2\xf9\x05\n\x08Restores\x12o\n\nGetRestore\x12\x1f.dwd.admin.v1.GetRestoreRequest\x1a\x19.dwd.admin.v1.RestoreInfo\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/restores/{job}\x12\x98\x01\n\x13ListMissingVersions\x12(.dwd.admin.v1.ListMissingVersionsRequest\x1a&.dwd.admin.v1.ListMissingVersionsReply\"/\x8a\xb5\x18\x05\n\x01\x02(\x02\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/restores/{job}/missing\x12\x8c\x01\n\x11\x45xtendVersionList\x12&.dwd.admin.v1.ExtendVersionListRequest\x1a$.dwd.admin.v1.ExtendVersionListReply\")\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/restore-lists:\x01*\x12\x90\x01\n\x0fThrottleRestore\x12$.dwd.admin.v1.ThrottleRestoreRequest\x1a\".dwd.admin.v1.ThrottleRestoreReply\"3\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02$\"\x1f/api/v1/restores/{job}/throttle:\x01*\x12\x63\n\x0fProbeForRestore\x12$.dwd.admin.v1.ProbeForRestoreRequest\x1a\".dwd.admin.v1.ProbeForRestoreReply\"\x06\x8a\xb5\x18\x02\x10\x01\x12Z\n\x0cRestoreSlice\x12!.dwd.admin.v1.RestoreSliceRequest\x1a\x1f.dwd.admin.v1.RestoreSliceReply\"\x06\x8a\xb5\x18\x02\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,45 +34,49 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.restores_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RESTORES'].methods_by_name['GetRestore']._loaded_options = None
-  _globals['_RESTORES'].methods_by_name['GetRestore']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/restores/{job}'
+  _globals['_RESTORES'].methods_by_name['GetRestore']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/restores/{job}'
   _globals['_RESTORES'].methods_by_name['ListMissingVersions']._loaded_options = None
-  _globals['_RESTORES'].methods_by_name['ListMissingVersions']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/restores/{job}/missing'
+  _globals['_RESTORES'].methods_by_name['ListMissingVersions']._serialized_options = b'\212\265\030\005\n\001\002(\002\202\323\344\223\002 \022\036/api/v1/restores/{job}/missing'
   _globals['_RESTORES'].methods_by_name['ExtendVersionList']._loaded_options = None
-  _globals['_RESTORES'].methods_by_name['ExtendVersionList']._serialized_options = b'\202\323\344\223\002\032\"\025/api/v1/restore-lists:\001*'
+  _globals['_RESTORES'].methods_by_name['ExtendVersionList']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\032\"\025/api/v1/restore-lists:\001*'
   _globals['_RESTORES'].methods_by_name['ThrottleRestore']._loaded_options = None
-  _globals['_RESTORES'].methods_by_name['ThrottleRestore']._serialized_options = b'\202\323\344\223\002$\"\037/api/v1/restores/{job}/throttle:\001*'
-  _globals['_EXTENDVERSIONLISTREQUEST']._serialized_start=76
-  _globals['_EXTENDVERSIONLISTREQUEST']._serialized_end=210
-  _globals['_LISTEDVERSION']._serialized_start=212
-  _globals['_LISTEDVERSION']._serialized_end=273
-  _globals['_LISTEDRANGE']._serialized_start=275
-  _globals['_LISTEDRANGE']._serialized_end=356
-  _globals['_EXTENDVERSIONLISTREPLY']._serialized_start=358
-  _globals['_EXTENDVERSIONLISTREPLY']._serialized_end=394
-  _globals['_THROTTLERESTOREREQUEST']._serialized_start=396
-  _globals['_THROTTLERESTOREREQUEST']._serialized_end=452
-  _globals['_THROTTLERESTOREREPLY']._serialized_start=454
-  _globals['_THROTTLERESTOREREPLY']._serialized_end=515
-  _globals['_PROBEFORRESTOREREQUEST']._serialized_start=517
-  _globals['_PROBEFORRESTOREREQUEST']._serialized_end=571
-  _globals['_PROBEFORRESTOREREPLY']._serialized_start=573
-  _globals['_PROBEFORRESTOREREPLY']._serialized_end=627
-  _globals['_RESTORESLICEREQUEST']._serialized_start=629
-  _globals['_RESTORESLICEREQUEST']._serialized_end=691
-  _globals['_RESTORESLICEREPLY']._serialized_start=693
-  _globals['_RESTORESLICEREPLY']._serialized_end=728
-  _globals['_GETRESTOREREQUEST']._serialized_start=730
-  _globals['_GETRESTOREREQUEST']._serialized_end=762
-  _globals['_RESTOREINFO']._serialized_start=765
-  _globals['_RESTOREINFO']._serialized_end=1033
-  _globals['_RESTOREPROOF']._serialized_start=1036
-  _globals['_RESTOREPROOF']._serialized_end=1342
-  _globals['_LISTMISSINGVERSIONSREQUEST']._serialized_start=1344
-  _globals['_LISTMISSINGVERSIONSREQUEST']._serialized_end=1400
-  _globals['_MISSINGVERSION']._serialized_start=1403
-  _globals['_MISSINGVERSION']._serialized_end=1535
-  _globals['_LISTMISSINGVERSIONSREPLY']._serialized_start=1537
-  _globals['_LISTMISSINGVERSIONSREPLY']._serialized_end=1631
-  _globals['_RESTORES']._serialized_start=1634
-  _globals['_RESTORES']._serialized_end=2345
+  _globals['_RESTORES'].methods_by_name['ThrottleRestore']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002$\"\037/api/v1/restores/{job}/throttle:\001*'
+  _globals['_RESTORES'].methods_by_name['ProbeForRestore']._loaded_options = None
+  _globals['_RESTORES'].methods_by_name['ProbeForRestore']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_RESTORES'].methods_by_name['RestoreSlice']._loaded_options = None
+  _globals['_RESTORES'].methods_by_name['RestoreSlice']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_EXTENDVERSIONLISTREQUEST']._serialized_start=104
+  _globals['_EXTENDVERSIONLISTREQUEST']._serialized_end=238
+  _globals['_LISTEDVERSION']._serialized_start=240
+  _globals['_LISTEDVERSION']._serialized_end=301
+  _globals['_LISTEDRANGE']._serialized_start=303
+  _globals['_LISTEDRANGE']._serialized_end=384
+  _globals['_EXTENDVERSIONLISTREPLY']._serialized_start=386
+  _globals['_EXTENDVERSIONLISTREPLY']._serialized_end=422
+  _globals['_THROTTLERESTOREREQUEST']._serialized_start=424
+  _globals['_THROTTLERESTOREREQUEST']._serialized_end=480
+  _globals['_THROTTLERESTOREREPLY']._serialized_start=482
+  _globals['_THROTTLERESTOREREPLY']._serialized_end=543
+  _globals['_PROBEFORRESTOREREQUEST']._serialized_start=545
+  _globals['_PROBEFORRESTOREREQUEST']._serialized_end=599
+  _globals['_PROBEFORRESTOREREPLY']._serialized_start=601
+  _globals['_PROBEFORRESTOREREPLY']._serialized_end=655
+  _globals['_RESTORESLICEREQUEST']._serialized_start=657
+  _globals['_RESTORESLICEREQUEST']._serialized_end=719
+  _globals['_RESTORESLICEREPLY']._serialized_start=721
+  _globals['_RESTORESLICEREPLY']._serialized_end=756
+  _globals['_GETRESTOREREQUEST']._serialized_start=758
+  _globals['_GETRESTOREREQUEST']._serialized_end=790
+  _globals['_RESTOREINFO']._serialized_start=793
+  _globals['_RESTOREINFO']._serialized_end=1061
+  _globals['_RESTOREPROOF']._serialized_start=1064
+  _globals['_RESTOREPROOF']._serialized_end=1370
+  _globals['_LISTMISSINGVERSIONSREQUEST']._serialized_start=1372
+  _globals['_LISTMISSINGVERSIONSREQUEST']._serialized_end=1428
+  _globals['_MISSINGVERSION']._serialized_start=1431
+  _globals['_MISSINGVERSION']._serialized_end=1563
+  _globals['_LISTMISSINGVERSIONSREPLY']._serialized_start=1565
+  _globals['_LISTMISSINGVERSIONSREPLY']._serialized_end=1659
+  _globals['_RESTORES']._serialized_start=1662
+  _globals['_RESTORES']._serialized_end=2423
 # @@protoc_insertion_point(module_scope)

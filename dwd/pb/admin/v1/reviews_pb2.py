@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/reviews.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x8a\x01\n\x0c\x41\x63\x63\x65ssReview\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05stage\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\x16\n\x0eopened_unix_ms\x18\x04 \x01(\x03\x12\x13\n\x0b\x64ue_unix_ms\x18\x05 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x06 \x01(\x03\x12\x0f\n\x07holders\x18\x07 \x01(\x05\"r\n\x0b\x41\x63\x63\x65ssEntry\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0e\n\x06rights\x18\x02 \x03(\t\x12\x10\n\x08\x64\x65\x63ision\x18\x03 \x01(\t\x12\n\n\x02\x62y\x18\x04 \x01(\t\x12\x17\n\x0f\x64\x65\x63ided_unix_ms\x18\x05 \x01(\x03\x12\x0c\n\x04note\x18\x06 \x01(\t\"r\n\nAccessList\x12*\n\x06review\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.AccessReview\x12*\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.AccessEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"1\n\x11ListAccessRequest\x12\x0e\n\x06review\x18\x01 \x01(\t\x12\x0c\n\x04skip\x18\x02 \x01(\r\"\x1a\n\x18ListAccessReviewsRequest\"E\n\x16ListAccessReviewsReply\x12+\n\x07reviews\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.AccessReview\".\n\x17OpenAccessReviewRequest\x12\x13\n\x0b\x64ue_seconds\x18\x01 \x01(\x03\"A\n\x13\x41ttestAccessRequest\x12\x0f\n\x07holders\x18\x01 \x03(\t\x12\x0b\n\x03\x61ll\x18\x02 \x01(\x08\x12\x0c\n\x04note\x18\x03 \x01(\t\"4\n\x13\x45xpireAccessRequest\x12\x0f\n\x07holders\x18\x01 \x03(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\"\x1b\n\x19\x43\x61ncelAccessReviewRequest2\xff\x05\n\rAccessReviews\x12j\n\nListAccess\x12\x1f.dwd.admin.v1.ListAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/access\x12\x85\x01\n\x11ListAccessReviews\x12&.dwd.admin.v1.ListAccessReviewsRequest\x1a$.dwd.admin.v1.ListAccessReviewsReply\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/compliance/reviews\x12|\n\x10OpenAccessReview\x12%.dwd.admin.v1.OpenAccessReviewRequest\x1a\x1a.dwd.admin.v1.AccessReview\"%\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/compliance/reviews:\x01*\x12x\n\x0c\x41ttestAccess\x12!.dwd.admin.v1.AttestAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"+\x82\xd3\xe4\x93\x02%\" /api/v1/compliance/access/attest:\x01*\x12x\n\x0c\x45xpireAccess\x12!.dwd.admin.v1.ExpireAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"+\x82\xd3\xe4\x93\x02%\" /api/v1/compliance/access/expire:\x01*\x12\x87\x01\n\x12\x43\x61ncelAccessReview\x12\'.dwd.admin.v1.CancelAccessReviewRequest\x1a\x1a.dwd.admin.v1.AccessReview\",\x82\xd3\xe4\x93\x02&\"!/api/v1/compliance/reviews/cancel:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1a\x64wd/admin/v1/reviews.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x8a\x01\n\x0c\x41\x63\x63\x65ssReview\x12\n\n\x02id\x18\x01 \x01(\t\x12\r\n\x05stage\x18\x02 \x01(\t\x12\n\n\x02\x62y\x18\x03 \x01(\t\x12\x16\n\x0eopened_unix_ms\x18\x04 \x01(\x03\x12\x13\n\x0b\x64ue_unix_ms\x18\x05 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x06 \x01(\x03\x12\x0f\n\x07holders\x18\x07 \x01(\x05\"r\n\x0b\x41\x63\x63\x65ssEntry\x12\x0e\n\x06holder\x18\x01 \x01(\t\x12\x0e\n\x06rights\x18\x02 \x03(\t\x12\x10\n\x08\x64\x65\x63ision\x18\x03 \x01(\t\x12\n\n\x02\x62y\x18\x04 \x01(\t\x12\x17\n\x0f\x64\x65\x63ided_unix_ms\x18\x05 \x01(\x03\x12\x0c\n\x04note\x18\x06 \x01(\t\"r\n\nAccessList\x12*\n\x06review\x18\x01 \x01(\x0b\x32\x1a.dwd.admin.v1.AccessReview\x12*\n\x07\x65ntries\x18\x02 \x03(\x0b\x32\x19.dwd.admin.v1.AccessEntry\x12\x0c\n\x04more\x18\x03 \x01(\x08\"1\n\x11ListAccessRequest\x12\x0e\n\x06review\x18\x01 \x01(\t\x12\x0c\n\x04skip\x18\x02 \x01(\r\"\x1a\n\x18ListAccessReviewsRequest\"E\n\x16ListAccessReviewsReply\x12+\n\x07reviews\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.AccessReview\".\n\x17OpenAccessReviewRequest\x12\x13\n\x0b\x64ue_seconds\x18\x01 \x01(\x03\"A\n\x13\x41ttestAccessRequest\x12\x0f\n\x07holders\x18\x01 \x03(\t\x12\x0b\n\x03\x61ll\x18\x02 \x01(\x08\x12\x0c\n\x04note\x18\x03 \x01(\t\"4\n\x13\x45xpireAccessRequest\x12\x0f\n\x07holders\x18\x01 \x03(\t\x12\x0c\n\x04note\x18\x02 \x01(\t\"\x1b\n\x19\x43\x61ncelAccessReviewRequest2\xb4\x06\n\rAccessReviews\x12q\n\nListAccess\x12\x1f.dwd.admin.v1.ListAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"(\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/access\x12\x8c\x01\n\x11ListAccessReviews\x12&.dwd.admin.v1.ListAccessReviewsRequest\x1a$.dwd.admin.v1.ListAccessReviewsReply\")\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/compliance/reviews\x12\x85\x01\n\x10OpenAccessReview\x12%.dwd.admin.v1.OpenAccessReviewRequest\x1a\x1a.dwd.admin.v1.AccessReview\".\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/compliance/reviews:\x01*\x12\x81\x01\n\x0c\x41ttestAccess\x12!.dwd.admin.v1.AttestAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"4\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02%\" /api/v1/compliance/access/attest:\x01*\x12\x81\x01\n\x0c\x45xpireAccess\x12!.dwd.admin.v1.ExpireAccessRequest\x1a\x18.dwd.admin.v1.AccessList\"4\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02%\" /api/v1/compliance/access/expire:\x01*\x12\x90\x01\n\x12\x43\x61ncelAccessReview\x12\'.dwd.admin.v1.CancelAccessReviewRequest\x1a\x1a.dwd.admin.v1.AccessReview\"5\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02&\"!/api/v1/compliance/reviews/cancel:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,37 +34,37 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.reviews_pb2', 
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_ACCESSREVIEWS'].methods_by_name['ListAccess']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['ListAccess']._serialized_options = b'\202\323\344\223\002\033\022\031/api/v1/compliance/access'
+  _globals['_ACCESSREVIEWS'].methods_by_name['ListAccess']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\033\022\031/api/v1/compliance/access'
   _globals['_ACCESSREVIEWS'].methods_by_name['ListAccessReviews']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['ListAccessReviews']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/compliance/reviews'
+  _globals['_ACCESSREVIEWS'].methods_by_name['ListAccessReviews']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\034\022\032/api/v1/compliance/reviews'
   _globals['_ACCESSREVIEWS'].methods_by_name['OpenAccessReview']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['OpenAccessReview']._serialized_options = b'\202\323\344\223\002\037\"\032/api/v1/compliance/reviews:\001*'
+  _globals['_ACCESSREVIEWS'].methods_by_name['OpenAccessReview']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\037\"\032/api/v1/compliance/reviews:\001*'
   _globals['_ACCESSREVIEWS'].methods_by_name['AttestAccess']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['AttestAccess']._serialized_options = b'\202\323\344\223\002%\" /api/v1/compliance/access/attest:\001*'
+  _globals['_ACCESSREVIEWS'].methods_by_name['AttestAccess']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002%\" /api/v1/compliance/access/attest:\001*'
   _globals['_ACCESSREVIEWS'].methods_by_name['ExpireAccess']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['ExpireAccess']._serialized_options = b'\202\323\344\223\002%\" /api/v1/compliance/access/expire:\001*'
+  _globals['_ACCESSREVIEWS'].methods_by_name['ExpireAccess']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002%\" /api/v1/compliance/access/expire:\001*'
   _globals['_ACCESSREVIEWS'].methods_by_name['CancelAccessReview']._loaded_options = None
-  _globals['_ACCESSREVIEWS'].methods_by_name['CancelAccessReview']._serialized_options = b'\202\323\344\223\002&\"!/api/v1/compliance/reviews/cancel:\001*'
-  _globals['_ACCESSREVIEW']._serialized_start=75
-  _globals['_ACCESSREVIEW']._serialized_end=213
-  _globals['_ACCESSENTRY']._serialized_start=215
-  _globals['_ACCESSENTRY']._serialized_end=329
-  _globals['_ACCESSLIST']._serialized_start=331
-  _globals['_ACCESSLIST']._serialized_end=445
-  _globals['_LISTACCESSREQUEST']._serialized_start=447
-  _globals['_LISTACCESSREQUEST']._serialized_end=496
-  _globals['_LISTACCESSREVIEWSREQUEST']._serialized_start=498
-  _globals['_LISTACCESSREVIEWSREQUEST']._serialized_end=524
-  _globals['_LISTACCESSREVIEWSREPLY']._serialized_start=526
-  _globals['_LISTACCESSREVIEWSREPLY']._serialized_end=595
-  _globals['_OPENACCESSREVIEWREQUEST']._serialized_start=597
-  _globals['_OPENACCESSREVIEWREQUEST']._serialized_end=643
-  _globals['_ATTESTACCESSREQUEST']._serialized_start=645
-  _globals['_ATTESTACCESSREQUEST']._serialized_end=710
-  _globals['_EXPIREACCESSREQUEST']._serialized_start=712
-  _globals['_EXPIREACCESSREQUEST']._serialized_end=764
-  _globals['_CANCELACCESSREVIEWREQUEST']._serialized_start=766
-  _globals['_CANCELACCESSREVIEWREQUEST']._serialized_end=793
-  _globals['_ACCESSREVIEWS']._serialized_start=796
-  _globals['_ACCESSREVIEWS']._serialized_end=1563
+  _globals['_ACCESSREVIEWS'].methods_by_name['CancelAccessReview']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002&\"!/api/v1/compliance/reviews/cancel:\001*'
+  _globals['_ACCESSREVIEW']._serialized_start=103
+  _globals['_ACCESSREVIEW']._serialized_end=241
+  _globals['_ACCESSENTRY']._serialized_start=243
+  _globals['_ACCESSENTRY']._serialized_end=357
+  _globals['_ACCESSLIST']._serialized_start=359
+  _globals['_ACCESSLIST']._serialized_end=473
+  _globals['_LISTACCESSREQUEST']._serialized_start=475
+  _globals['_LISTACCESSREQUEST']._serialized_end=524
+  _globals['_LISTACCESSREVIEWSREQUEST']._serialized_start=526
+  _globals['_LISTACCESSREVIEWSREQUEST']._serialized_end=552
+  _globals['_LISTACCESSREVIEWSREPLY']._serialized_start=554
+  _globals['_LISTACCESSREVIEWSREPLY']._serialized_end=623
+  _globals['_OPENACCESSREVIEWREQUEST']._serialized_start=625
+  _globals['_OPENACCESSREVIEWREQUEST']._serialized_end=671
+  _globals['_ATTESTACCESSREQUEST']._serialized_start=673
+  _globals['_ATTESTACCESSREQUEST']._serialized_end=738
+  _globals['_EXPIREACCESSREQUEST']._serialized_start=740
+  _globals['_EXPIREACCESSREQUEST']._serialized_end=792
+  _globals['_CANCELACCESSREVIEWREQUEST']._serialized_start=794
+  _globals['_CANCELACCESSREVIEWREQUEST']._serialized_end=821
+  _globals['_ACCESSREVIEWS']._serialized_start=824
+  _globals['_ACCESSREVIEWS']._serialized_end=1644
 # @@protoc_insertion_point(module_scope)

@@ -22,9 +22,10 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/set_aside.proto\x12\x0c\x64wd.admin.v1\"\x82\x01\n\x19ReadSetAsideObjectRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05group\x18\x02 \x01(\x04\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x15\n\rversion_stamp\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ustomer_key\x18\x06 \x01(\x0c\"R\n\x12SetAsideObjectPart\x12.\n\x04head\x18\x01 \x01(\x0b\x32 .dwd.admin.v1.SetAsideObjectHead\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"\xa0\x02\n\x12SetAsideObjectHead\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x0e\n\x06latest\x18\x02 \x01(\x08\x12\x12\n\nin_cluster\x18\x03 \x01(\t\x12>\n\x07headers\x18\x04 \x03(\x0b\x32-.dwd.admin.v1.SetAsideObjectHead.HeadersEntry\x12\x38\n\x04tags\x18\x05 \x03(\x0b\x32*.dwd.admin.v1.SetAsideObjectHead.TagsEntry\x1a.\n\x0cHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32m\n\x08SetAside\x12\x61\n\x12ReadSetAsideObject\x12\'.dwd.admin.v1.ReadSetAsideObjectRequest\x1a .dwd.admin.v1.SetAsideObjectPart0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/set_aside.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\"\x82\x01\n\x19ReadSetAsideObjectRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05group\x18\x02 \x01(\x04\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x0b\n\x03key\x18\x04 \x01(\t\x12\x15\n\rversion_stamp\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ustomer_key\x18\x06 \x01(\x0c\"R\n\x12SetAsideObjectPart\x12.\n\x04head\x18\x01 \x01(\x0b\x32 .dwd.admin.v1.SetAsideObjectHead\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\"\xa0\x02\n\x12SetAsideObjectHead\x12\x0f\n\x07version\x18\x01 \x01(\t\x12\x0e\n\x06latest\x18\x02 \x01(\x08\x12\x12\n\nin_cluster\x18\x03 \x01(\t\x12>\n\x07headers\x18\x04 \x03(\x0b\x32-.dwd.admin.v1.SetAsideObjectHead.HeadersEntry\x12\x38\n\x04tags\x18\x05 \x03(\x0b\x32*.dwd.admin.v1.SetAsideObjectHead.TagsEntry\x1a.\n\x0cHeadersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x1a+\n\tTagsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\x32w\n\x08SetAside\x12k\n\x12ReadSetAsideObject\x12\'.dwd.admin.v1.ReadSetAsideObjectRequest\x1a .dwd.admin.v1.SetAsideObjectPart\"\x08\x8a\xb5\x18\x04\x10\x01(\x07\x30\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,16 +36,18 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SETASIDEOBJECTHEAD_HEADERSENTRY']._serialized_options = b'8\001'
   _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._loaded_options = None
   _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._serialized_options = b'8\001'
-  _globals['_READSETASIDEOBJECTREQUEST']._serialized_start=47
-  _globals['_READSETASIDEOBJECTREQUEST']._serialized_end=177
-  _globals['_SETASIDEOBJECTPART']._serialized_start=179
-  _globals['_SETASIDEOBJECTPART']._serialized_end=261
-  _globals['_SETASIDEOBJECTHEAD']._serialized_start=264
-  _globals['_SETASIDEOBJECTHEAD']._serialized_end=552
-  _globals['_SETASIDEOBJECTHEAD_HEADERSENTRY']._serialized_start=461
-  _globals['_SETASIDEOBJECTHEAD_HEADERSENTRY']._serialized_end=507
-  _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._serialized_start=509
-  _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._serialized_end=552
-  _globals['_SETASIDE']._serialized_start=554
-  _globals['_SETASIDE']._serialized_end=663
+  _globals['_SETASIDE'].methods_by_name['ReadSetAsideObject']._loaded_options = None
+  _globals['_SETASIDE'].methods_by_name['ReadSetAsideObject']._serialized_options = b'\212\265\030\004\020\001(\007'
+  _globals['_READSETASIDEOBJECTREQUEST']._serialized_start=75
+  _globals['_READSETASIDEOBJECTREQUEST']._serialized_end=205
+  _globals['_SETASIDEOBJECTPART']._serialized_start=207
+  _globals['_SETASIDEOBJECTPART']._serialized_end=289
+  _globals['_SETASIDEOBJECTHEAD']._serialized_start=292
+  _globals['_SETASIDEOBJECTHEAD']._serialized_end=580
+  _globals['_SETASIDEOBJECTHEAD_HEADERSENTRY']._serialized_start=489
+  _globals['_SETASIDEOBJECTHEAD_HEADERSENTRY']._serialized_end=535
+  _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._serialized_start=537
+  _globals['_SETASIDEOBJECTHEAD_TAGSENTRY']._serialized_end=580
+  _globals['_SETASIDE']._serialized_start=582
+  _globals['_SETASIDE']._serialized_end=701
 # @@protoc_insertion_point(module_scope)

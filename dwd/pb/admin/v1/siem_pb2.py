@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/siem.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\x87\x02\n\x0e\x41\x64\x64SinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x0c\n\x04user\x18\x05 \x01(\t\x12\r\n\x05index\x18\x06 \x01(\t\x12\x15\n\rsecurity_only\x18\x07 \x01(\x08\x12\x12\n\nfrom_start\x18\x08 \x01(\x08\x12\x10\n\x08networks\x18\t \x03(\t\x12\x11\n\tauthority\x18\n \x01(\x0c\x12\x0f\n\x07replace\x18\x0b \x01(\x08\x12\x1e\n\x11message_bytes_max\x18\x0c \x01(\rH\x00\x88\x01\x01\x42\x14\n\x12_message_bytes_max\"\x9b\x02\n\x04Sink\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\t\x12\x15\n\rsecurity_only\x18\x05 \x01(\x08\x12\x10\n\x08networks\x18\x06 \x03(\t\x12\x15\n\rnext_sequence\x18\x07 \x01(\x04\x12\x13\n\x06\x62\x65hind\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07\x66\x61ilure\x18\t \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\n \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\x0b \x01(\x03\x12\x12\n\nchanged_by\x18\x0c \x01(\t\x12\x19\n\x11message_bytes_max\x18\r \x01(\rB\t\n\x07_behind\"\x12\n\x10ListSinksRequest\"3\n\x0eListSinksReply\x12!\n\x05sinks\x18\x01 \x03(\x0b\x32\x12.dwd.admin.v1.Sink\"!\n\x11RemoveSinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x11\n\x0fRemoveSinkReply\"\x1f\n\x0fTestSinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\" \n\rTestSinkReply\x12\x0f\n\x07\x66\x61ilure\x18\x01 \x01(\t2\xa6\x03\n\x04Siem\x12Z\n\x07\x41\x64\x64Sink\x12\x1c.dwd.admin.v1.AddSinkRequest\x1a\x12.dwd.admin.v1.Sink\"\x1d\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/siem-sinks:\x01*\x12\x65\n\tListSinks\x12\x1e.dwd.admin.v1.ListSinksRequest\x1a\x1c.dwd.admin.v1.ListSinksReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/siem-sinks\x12o\n\nRemoveSink\x12\x1f.dwd.admin.v1.RemoveSinkRequest\x1a\x1d.dwd.admin.v1.RemoveSinkReply\"!\x82\xd3\xe4\x93\x02\x1b*\x19/api/v1/siem-sinks/{name}\x12j\n\x08TestSink\x12\x1d.dwd.admin.v1.TestSinkRequest\x1a\x1b.dwd.admin.v1.TestSinkReply\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/siem-sink-tests:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/siem.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x87\x02\n\x0e\x41\x64\x64SinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\x13\n\x06secret\x18\x04 \x01(\tB\x03\x80\x01\x01\x12\x0c\n\x04user\x18\x05 \x01(\t\x12\r\n\x05index\x18\x06 \x01(\t\x12\x15\n\rsecurity_only\x18\x07 \x01(\x08\x12\x12\n\nfrom_start\x18\x08 \x01(\x08\x12\x10\n\x08networks\x18\t \x03(\t\x12\x11\n\tauthority\x18\n \x01(\x0c\x12\x0f\n\x07replace\x18\x0b \x01(\x08\x12\x1e\n\x11message_bytes_max\x18\x0c \x01(\rH\x00\x88\x01\x01\x42\x14\n\x12_message_bytes_max\"\x9b\x02\n\x04Sink\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04kind\x18\x02 \x01(\t\x12\x10\n\x08\x65ndpoint\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\t\x12\x15\n\rsecurity_only\x18\x05 \x01(\x08\x12\x10\n\x08networks\x18\x06 \x03(\t\x12\x15\n\rnext_sequence\x18\x07 \x01(\x04\x12\x13\n\x06\x62\x65hind\x18\x08 \x01(\x04H\x00\x88\x01\x01\x12\x0f\n\x07\x66\x61ilure\x18\t \x01(\t\x12\x1d\n\x15\x66\x61iling_since_unix_ms\x18\n \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\x0b \x01(\x03\x12\x12\n\nchanged_by\x18\x0c \x01(\t\x12\x19\n\x11message_bytes_max\x18\r \x01(\rB\t\n\x07_behind\"\x12\n\x10ListSinksRequest\"3\n\x0eListSinksReply\x12!\n\x05sinks\x18\x01 \x03(\x0b\x32\x12.dwd.admin.v1.Sink\"!\n\x11RemoveSinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x11\n\x0fRemoveSinkReply\"\x1f\n\x0fTestSinkRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\" \n\rTestSinkReply\x12\x0f\n\x07\x66\x61ilure\x18\x01 \x01(\t2\xc5\x03\n\x04Siem\x12\x61\n\x07\x41\x64\x64Sink\x12\x1c.dwd.admin.v1.AddSinkRequest\x1a\x12.dwd.admin.v1.Sink\"$\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x17\"\x12/api/v1/siem-sinks:\x01*\x12l\n\tListSinks\x12\x1e.dwd.admin.v1.ListSinksRequest\x1a\x1c.dwd.admin.v1.ListSinksReply\"!\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/siem-sinks\x12v\n\nRemoveSink\x12\x1f.dwd.admin.v1.RemoveSinkRequest\x1a\x1d.dwd.admin.v1.RemoveSinkReply\"(\x8a\xb5\x18\x03\n\x01\x02\x82\xd3\xe4\x93\x02\x1b*\x19/api/v1/siem-sinks/{name}\x12t\n\x08TestSink\x12\x1d.dwd.admin.v1.TestSinkRequest\x1a\x1b.dwd.admin.v1.TestSinkReply\",\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/siem-sink-tests:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,29 +36,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ADDSINKREQUEST'].fields_by_name['secret']._loaded_options = None
   _globals['_ADDSINKREQUEST'].fields_by_name['secret']._serialized_options = b'\200\001\001'
   _globals['_SIEM'].methods_by_name['AddSink']._loaded_options = None
-  _globals['_SIEM'].methods_by_name['AddSink']._serialized_options = b'\202\323\344\223\002\027\"\022/api/v1/siem-sinks:\001*'
+  _globals['_SIEM'].methods_by_name['AddSink']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\027\"\022/api/v1/siem-sinks:\001*'
   _globals['_SIEM'].methods_by_name['ListSinks']._loaded_options = None
-  _globals['_SIEM'].methods_by_name['ListSinks']._serialized_options = b'\202\323\344\223\002\024\022\022/api/v1/siem-sinks'
+  _globals['_SIEM'].methods_by_name['ListSinks']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\024\022\022/api/v1/siem-sinks'
   _globals['_SIEM'].methods_by_name['RemoveSink']._loaded_options = None
-  _globals['_SIEM'].methods_by_name['RemoveSink']._serialized_options = b'\202\323\344\223\002\033*\031/api/v1/siem-sinks/{name}'
+  _globals['_SIEM'].methods_by_name['RemoveSink']._serialized_options = b'\212\265\030\003\n\001\002\202\323\344\223\002\033*\031/api/v1/siem-sinks/{name}'
   _globals['_SIEM'].methods_by_name['TestSink']._loaded_options = None
-  _globals['_SIEM'].methods_by_name['TestSink']._serialized_options = b'\202\323\344\223\002\034\"\027/api/v1/siem-sink-tests:\001*'
-  _globals['_ADDSINKREQUEST']._serialized_start=72
-  _globals['_ADDSINKREQUEST']._serialized_end=335
-  _globals['_SINK']._serialized_start=338
-  _globals['_SINK']._serialized_end=621
-  _globals['_LISTSINKSREQUEST']._serialized_start=623
-  _globals['_LISTSINKSREQUEST']._serialized_end=641
-  _globals['_LISTSINKSREPLY']._serialized_start=643
-  _globals['_LISTSINKSREPLY']._serialized_end=694
-  _globals['_REMOVESINKREQUEST']._serialized_start=696
-  _globals['_REMOVESINKREQUEST']._serialized_end=729
-  _globals['_REMOVESINKREPLY']._serialized_start=731
-  _globals['_REMOVESINKREPLY']._serialized_end=748
-  _globals['_TESTSINKREQUEST']._serialized_start=750
-  _globals['_TESTSINKREQUEST']._serialized_end=781
-  _globals['_TESTSINKREPLY']._serialized_start=783
-  _globals['_TESTSINKREPLY']._serialized_end=815
-  _globals['_SIEM']._serialized_start=818
-  _globals['_SIEM']._serialized_end=1240
+  _globals['_SIEM'].methods_by_name['TestSink']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\034\"\027/api/v1/siem-sink-tests:\001*'
+  _globals['_ADDSINKREQUEST']._serialized_start=100
+  _globals['_ADDSINKREQUEST']._serialized_end=363
+  _globals['_SINK']._serialized_start=366
+  _globals['_SINK']._serialized_end=649
+  _globals['_LISTSINKSREQUEST']._serialized_start=651
+  _globals['_LISTSINKSREQUEST']._serialized_end=669
+  _globals['_LISTSINKSREPLY']._serialized_start=671
+  _globals['_LISTSINKSREPLY']._serialized_end=722
+  _globals['_REMOVESINKREQUEST']._serialized_start=724
+  _globals['_REMOVESINKREQUEST']._serialized_end=757
+  _globals['_REMOVESINKREPLY']._serialized_start=759
+  _globals['_REMOVESINKREPLY']._serialized_end=776
+  _globals['_TESTSINKREQUEST']._serialized_start=778
+  _globals['_TESTSINKREQUEST']._serialized_end=809
+  _globals['_TESTSINKREPLY']._serialized_start=811
+  _globals['_TESTSINKREPLY']._serialized_end=843
+  _globals['_SIEM']._serialized_start=846
+  _globals['_SIEM']._serialized_end=1299
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/slos.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\tObjective\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tindicator\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x15\n\rrequest_class\x18\x04 \x01(\t\x12\x0e\n\x06target\x18\x05 \x01(\x01\x12\x15\n\rbound_seconds\x18\x06 \x01(\x01\x12\x0e\n\x06source\x18\x07 \x01(\t\x12\x0f\n\x07promise\x18\x08 \x01(\t\x12\x0c\n\x04unit\x18\t \x01(\t\"\x17\n\x15ListObjectivesRequest\"B\n\x13ListObjectivesReply\x12+\n\nobjectives\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\":\n\x16\x41pplyObjectivesRequest\x12\x0f\n\x07openslo\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"\x92\x01\n\x14\x41pplyObjectivesReply\x12&\n\x05\x61\x64\x64\x65\x64\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07\x63hanged\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07removed\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\"6\n\x08\x42urnRate\x12\x0e\n\x06window\x18\x01 \x01(\t\x12\x11\n\x04rate\x18\x02 \x01(\x01H\x00\x88\x01\x01\x42\x07\n\x05_rate\"\xc6\x04\n\x11ObjectiveStanding\x12*\n\tobjective\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.Objective\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05total\x18\x03 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x04 \x01(\x01\x12\x16\n\x0e\x65xcluded_total\x18\x05 \x01(\x01\x12\x14\n\x0c\x65xcluded_bad\x18\x06 \x01(\x01\x12\x15\n\x08\x61ttained\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0b\x62udget_left\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x1b\n\x0e\x62udget_minutes\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x19\n\x0cminutes_left\x18\n \x01(\x01H\x03\x88\x01\x01\x12$\n\x04\x62urn\x18\x0b \x03(\x0b\x32\x16.dwd.admin.v1.BurnRate\x12\x1d\n\x10\x64owntime_seconds\x18\x0c \x01(\x01H\x04\x88\x01\x01\x12&\n\x19\x65xcluded_downtime_seconds\x18\r \x01(\x01H\x05\x88\x01\x01\x12%\n\x18\x64owntime_unknown_seconds\x18\x0e \x01(\x01H\x06\x88\x01\x01\x12\x13\n\x06uptime\x18\x0f \x01(\x01H\x07\x88\x01\x01\x42\x0b\n\t_attainedB\x0e\n\x0c_budget_leftB\x11\n\x0f_budget_minutesB\x0f\n\r_minutes_leftB\x13\n\x11_downtime_secondsB\x1c\n\x1a_excluded_downtime_secondsB\x1b\n\x19_downtime_unknown_secondsB\t\n\x07_uptime\"5\n\tSloOutage\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\"Q\n\tSloPeriod\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04zone\x18\x04 \x01(\t\"E\n\x0c\x45xcludedSpan\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"$\n\x13GetSloStatusRequest\x12\r\n\x05month\x18\x01 \x01(\t\"\xd3\x01\n\tSloStatus\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x33\n\nobjectives\x18\x02 \x03(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12/\n\x0bmaintenance\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\x04 \x03(\t\x12(\n\x07outages\x18\x05 \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"6\n\x17\x45xplainObjectiveRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05month\x18\x02 \x01(\t\":\n\x0e\x42udgetConsumer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x62\x61\x64\x18\x02 \x01(\x01\x12\r\n\x05share\x18\x03 \x01(\x01\"x\n\rBudgetEpisode\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05\x65vent\x18\x05 \x01(\t\x12\x12\n\nevent_text\x18\x06 \x01(\t\":\n\x06SloDay\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\r\n\x05total\x18\x02 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\"\xb8\x03\n\x14ObjectiveExplanation\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x31\n\x08standing\x18\x02 \x01(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12+\n\x05nodes\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x07\x62uckets\x18\x04 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12+\n\x05\x63odes\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x08\x65pisodes\x18\x06 \x03(\x0b\x32\x1b.dwd.admin.v1.BudgetEpisode\x12\"\n\x04\x64\x61ys\x18\x07 \x03(\x0b\x32\x14.dwd.admin.v1.SloDay\x12/\n\x0bmaintenance\x18\x08 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\t \x03(\t\x12(\n\x07outages\x18\n \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"\x17\n\x15ListSloReportsRequest\"%\n\x13ListSloReportsReply\x12\x0e\n\x06months\x18\x01 \x03(\t\"4\n\x13GetSloReportRequest\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\">\n\rSloReportFile\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\x32\xdb\x05\n\x04Slos\x12x\n\x0eListObjectives\x12#.dwd.admin.v1.ListObjectivesRequest\x1a!.dwd.admin.v1.ListObjectivesReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/slo/objectives\x12~\n\x0f\x41pplyObjectives\x12$.dwd.admin.v1.ApplyObjectivesRequest\x1a\".dwd.admin.v1.ApplyObjectivesReply\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/slo/objectives:\x01*\x12\x66\n\x0cGetSloStatus\x12!.dwd.admin.v1.GetSloStatusRequest\x1a\x17.dwd.admin.v1.SloStatus\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/slo/status\x12\x84\x01\n\x10\x45xplainObjective\x12%.dwd.admin.v1.ExplainObjectiveRequest\x1a\".dwd.admin.v1.ObjectiveExplanation\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/slo/objectives/{name}\x12u\n\x0eListSloReports\x12#.dwd.admin.v1.ListSloReportsRequest\x1a!.dwd.admin.v1.ListSloReportsReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/slo/reports\x12s\n\x0cGetSloReport\x12!.dwd.admin.v1.GetSloReportRequest\x1a\x1b.dwd.admin.v1.SloReportFile\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/slo/reports/{month}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/slos.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\tObjective\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tindicator\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x15\n\rrequest_class\x18\x04 \x01(\t\x12\x0e\n\x06target\x18\x05 \x01(\x01\x12\x15\n\rbound_seconds\x18\x06 \x01(\x01\x12\x0e\n\x06source\x18\x07 \x01(\t\x12\x0f\n\x07promise\x18\x08 \x01(\t\x12\x0c\n\x04unit\x18\t \x01(\t\"\x17\n\x15ListObjectivesRequest\"B\n\x13ListObjectivesReply\x12+\n\nobjectives\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\":\n\x16\x41pplyObjectivesRequest\x12\x0f\n\x07openslo\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"\x92\x01\n\x14\x41pplyObjectivesReply\x12&\n\x05\x61\x64\x64\x65\x64\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07\x63hanged\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07removed\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\"6\n\x08\x42urnRate\x12\x0e\n\x06window\x18\x01 \x01(\t\x12\x11\n\x04rate\x18\x02 \x01(\x01H\x00\x88\x01\x01\x42\x07\n\x05_rate\"\xc6\x04\n\x11ObjectiveStanding\x12*\n\tobjective\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.Objective\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05total\x18\x03 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x04 \x01(\x01\x12\x16\n\x0e\x65xcluded_total\x18\x05 \x01(\x01\x12\x14\n\x0c\x65xcluded_bad\x18\x06 \x01(\x01\x12\x15\n\x08\x61ttained\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0b\x62udget_left\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x1b\n\x0e\x62udget_minutes\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x19\n\x0cminutes_left\x18\n \x01(\x01H\x03\x88\x01\x01\x12$\n\x04\x62urn\x18\x0b \x03(\x0b\x32\x16.dwd.admin.v1.BurnRate\x12\x1d\n\x10\x64owntime_seconds\x18\x0c \x01(\x01H\x04\x88\x01\x01\x12&\n\x19\x65xcluded_downtime_seconds\x18\r \x01(\x01H\x05\x88\x01\x01\x12%\n\x18\x64owntime_unknown_seconds\x18\x0e \x01(\x01H\x06\x88\x01\x01\x12\x13\n\x06uptime\x18\x0f \x01(\x01H\x07\x88\x01\x01\x42\x0b\n\t_attainedB\x0e\n\x0c_budget_leftB\x11\n\x0f_budget_minutesB\x0f\n\r_minutes_leftB\x13\n\x11_downtime_secondsB\x1c\n\x1a_excluded_downtime_secondsB\x1b\n\x19_downtime_unknown_secondsB\t\n\x07_uptime\"5\n\tSloOutage\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\"Q\n\tSloPeriod\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04zone\x18\x04 \x01(\t\"E\n\x0c\x45xcludedSpan\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"$\n\x13GetSloStatusRequest\x12\r\n\x05month\x18\x01 \x01(\t\"\xd3\x01\n\tSloStatus\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x33\n\nobjectives\x18\x02 \x03(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12/\n\x0bmaintenance\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\x04 \x03(\t\x12(\n\x07outages\x18\x05 \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"6\n\x17\x45xplainObjectiveRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05month\x18\x02 \x01(\t\":\n\x0e\x42udgetConsumer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x62\x61\x64\x18\x02 \x01(\x01\x12\r\n\x05share\x18\x03 \x01(\x01\"x\n\rBudgetEpisode\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05\x65vent\x18\x05 \x01(\t\x12\x12\n\nevent_text\x18\x06 \x01(\t\":\n\x06SloDay\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\r\n\x05total\x18\x02 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\"\xb8\x03\n\x14ObjectiveExplanation\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x31\n\x08standing\x18\x02 \x01(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12+\n\x05nodes\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x07\x62uckets\x18\x04 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12+\n\x05\x63odes\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x08\x65pisodes\x18\x06 \x03(\x0b\x32\x1b.dwd.admin.v1.BudgetEpisode\x12\"\n\x04\x64\x61ys\x18\x07 \x03(\x0b\x32\x14.dwd.admin.v1.SloDay\x12/\n\x0bmaintenance\x18\x08 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\t \x03(\t\x12(\n\x07outages\x18\n \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"\x17\n\x15ListSloReportsRequest\"%\n\x13ListSloReportsReply\x12\x0e\n\x06months\x18\x01 \x03(\t\"4\n\x13GetSloReportRequest\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\">\n\rSloReportFile\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\x32\x91\x06\n\x04Slos\x12\x7f\n\x0eListObjectives\x12#.dwd.admin.v1.ListObjectivesRequest\x1a!.dwd.admin.v1.ListObjectivesReply\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/slo/objectives\x12\x88\x01\n\x0f\x41pplyObjectives\x12$.dwd.admin.v1.ApplyObjectivesRequest\x1a\".dwd.admin.v1.ApplyObjectivesReply\"+\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/slo/objectives:\x01*\x12o\n\x0cGetSloStatus\x12!.dwd.admin.v1.GetSloStatusRequest\x1a\x17.dwd.admin.v1.SloStatus\"#\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/slo/status\x12\x8d\x01\n\x10\x45xplainObjective\x12%.dwd.admin.v1.ExplainObjectiveRequest\x1a\".dwd.admin.v1.ObjectiveExplanation\".\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/slo/objectives/{name}\x12~\n\x0eListSloReports\x12#.dwd.admin.v1.ListSloReportsRequest\x1a!.dwd.admin.v1.ListSloReportsReply\"$\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/slo/reports\x12|\n\x0cGetSloReport\x12!.dwd.admin.v1.GetSloReportRequest\x1a\x1b.dwd.admin.v1.SloReportFile\",\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/slo/reports/{month}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,59 +34,59 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.slos_pb2', _gl
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_SLOS'].methods_by_name['ListObjectives']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['ListObjectives']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/slo/objectives'
+  _globals['_SLOS'].methods_by_name['ListObjectives']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/slo/objectives'
   _globals['_SLOS'].methods_by_name['ApplyObjectives']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['ApplyObjectives']._serialized_options = b'\202\323\344\223\002\033\032\026/api/v1/slo/objectives:\001*'
+  _globals['_SLOS'].methods_by_name['ApplyObjectives']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\033\032\026/api/v1/slo/objectives:\001*'
   _globals['_SLOS'].methods_by_name['GetSloStatus']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['GetSloStatus']._serialized_options = b'\202\323\344\223\002\024\022\022/api/v1/slo/status'
+  _globals['_SLOS'].methods_by_name['GetSloStatus']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\024\022\022/api/v1/slo/status'
   _globals['_SLOS'].methods_by_name['ExplainObjective']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['ExplainObjective']._serialized_options = b'\202\323\344\223\002\037\022\035/api/v1/slo/objectives/{name}'
+  _globals['_SLOS'].methods_by_name['ExplainObjective']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\037\022\035/api/v1/slo/objectives/{name}'
   _globals['_SLOS'].methods_by_name['ListSloReports']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['ListSloReports']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/slo/reports'
+  _globals['_SLOS'].methods_by_name['ListSloReports']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\025\022\023/api/v1/slo/reports'
   _globals['_SLOS'].methods_by_name['GetSloReport']._loaded_options = None
-  _globals['_SLOS'].methods_by_name['GetSloReport']._serialized_options = b'\202\323\344\223\002\035\022\033/api/v1/slo/reports/{month}'
-  _globals['_OBJECTIVE']._serialized_start=72
-  _globals['_OBJECTIVE']._serialized_end=241
-  _globals['_LISTOBJECTIVESREQUEST']._serialized_start=243
-  _globals['_LISTOBJECTIVESREQUEST']._serialized_end=266
-  _globals['_LISTOBJECTIVESREPLY']._serialized_start=268
-  _globals['_LISTOBJECTIVESREPLY']._serialized_end=334
-  _globals['_APPLYOBJECTIVESREQUEST']._serialized_start=336
-  _globals['_APPLYOBJECTIVESREQUEST']._serialized_end=394
-  _globals['_APPLYOBJECTIVESREPLY']._serialized_start=397
-  _globals['_APPLYOBJECTIVESREPLY']._serialized_end=543
-  _globals['_BURNRATE']._serialized_start=545
-  _globals['_BURNRATE']._serialized_end=599
-  _globals['_OBJECTIVESTANDING']._serialized_start=602
-  _globals['_OBJECTIVESTANDING']._serialized_end=1184
-  _globals['_SLOOUTAGE']._serialized_start=1186
-  _globals['_SLOOUTAGE']._serialized_end=1239
-  _globals['_SLOPERIOD']._serialized_start=1241
-  _globals['_SLOPERIOD']._serialized_end=1322
-  _globals['_EXCLUDEDSPAN']._serialized_start=1324
-  _globals['_EXCLUDEDSPAN']._serialized_end=1393
-  _globals['_GETSLOSTATUSREQUEST']._serialized_start=1395
-  _globals['_GETSLOSTATUSREQUEST']._serialized_end=1431
-  _globals['_SLOSTATUS']._serialized_start=1434
-  _globals['_SLOSTATUS']._serialized_end=1645
-  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_start=1647
-  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_end=1701
-  _globals['_BUDGETCONSUMER']._serialized_start=1703
-  _globals['_BUDGETCONSUMER']._serialized_end=1761
-  _globals['_BUDGETEPISODE']._serialized_start=1763
-  _globals['_BUDGETEPISODE']._serialized_end=1883
-  _globals['_SLODAY']._serialized_start=1885
-  _globals['_SLODAY']._serialized_end=1943
-  _globals['_OBJECTIVEEXPLANATION']._serialized_start=1946
-  _globals['_OBJECTIVEEXPLANATION']._serialized_end=2386
-  _globals['_LISTSLOREPORTSREQUEST']._serialized_start=2388
-  _globals['_LISTSLOREPORTSREQUEST']._serialized_end=2411
-  _globals['_LISTSLOREPORTSREPLY']._serialized_start=2413
-  _globals['_LISTSLOREPORTSREPLY']._serialized_end=2450
-  _globals['_GETSLOREPORTREQUEST']._serialized_start=2452
-  _globals['_GETSLOREPORTREQUEST']._serialized_end=2504
-  _globals['_SLOREPORTFILE']._serialized_start=2506
-  _globals['_SLOREPORTFILE']._serialized_end=2568
-  _globals['_SLOS']._serialized_start=2571
-  _globals['_SLOS']._serialized_end=3302
+  _globals['_SLOS'].methods_by_name['GetSloReport']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\035\022\033/api/v1/slo/reports/{month}'
+  _globals['_OBJECTIVE']._serialized_start=100
+  _globals['_OBJECTIVE']._serialized_end=269
+  _globals['_LISTOBJECTIVESREQUEST']._serialized_start=271
+  _globals['_LISTOBJECTIVESREQUEST']._serialized_end=294
+  _globals['_LISTOBJECTIVESREPLY']._serialized_start=296
+  _globals['_LISTOBJECTIVESREPLY']._serialized_end=362
+  _globals['_APPLYOBJECTIVESREQUEST']._serialized_start=364
+  _globals['_APPLYOBJECTIVESREQUEST']._serialized_end=422
+  _globals['_APPLYOBJECTIVESREPLY']._serialized_start=425
+  _globals['_APPLYOBJECTIVESREPLY']._serialized_end=571
+  _globals['_BURNRATE']._serialized_start=573
+  _globals['_BURNRATE']._serialized_end=627
+  _globals['_OBJECTIVESTANDING']._serialized_start=630
+  _globals['_OBJECTIVESTANDING']._serialized_end=1212
+  _globals['_SLOOUTAGE']._serialized_start=1214
+  _globals['_SLOOUTAGE']._serialized_end=1267
+  _globals['_SLOPERIOD']._serialized_start=1269
+  _globals['_SLOPERIOD']._serialized_end=1350
+  _globals['_EXCLUDEDSPAN']._serialized_start=1352
+  _globals['_EXCLUDEDSPAN']._serialized_end=1421
+  _globals['_GETSLOSTATUSREQUEST']._serialized_start=1423
+  _globals['_GETSLOSTATUSREQUEST']._serialized_end=1459
+  _globals['_SLOSTATUS']._serialized_start=1462
+  _globals['_SLOSTATUS']._serialized_end=1673
+  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_start=1675
+  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_end=1729
+  _globals['_BUDGETCONSUMER']._serialized_start=1731
+  _globals['_BUDGETCONSUMER']._serialized_end=1789
+  _globals['_BUDGETEPISODE']._serialized_start=1791
+  _globals['_BUDGETEPISODE']._serialized_end=1911
+  _globals['_SLODAY']._serialized_start=1913
+  _globals['_SLODAY']._serialized_end=1971
+  _globals['_OBJECTIVEEXPLANATION']._serialized_start=1974
+  _globals['_OBJECTIVEEXPLANATION']._serialized_end=2414
+  _globals['_LISTSLOREPORTSREQUEST']._serialized_start=2416
+  _globals['_LISTSLOREPORTSREQUEST']._serialized_end=2439
+  _globals['_LISTSLOREPORTSREPLY']._serialized_start=2441
+  _globals['_LISTSLOREPORTSREPLY']._serialized_end=2478
+  _globals['_GETSLOREPORTREQUEST']._serialized_start=2480
+  _globals['_GETSLOREPORTREQUEST']._serialized_end=2532
+  _globals['_SLOREPORTFILE']._serialized_start=2534
+  _globals['_SLOREPORTFILE']._serialized_end=2596
+  _globals['_SLOS']._serialized_start=2599
+  _globals['_SLOS']._serialized_end=3384
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x64wd/admin/v1/sql.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe6\x01\n\x0fRunQueryRequest\x12\x0c\n\x04text\x18\x01 \x01(\t\x12\x41\n\nparameters\x18\x02 \x03(\x0b\x32-.dwd.admin.v1.RunQueryRequest.ParametersEntry\x12\x0c\n\x04mode\x18\x03 \x01(\t\x12\x10\n\x08\x65ncoding\x18\x04 \x01(\t\x12\x17\n\x0ftimeout_seconds\x18\x05 \x01(\x01\x1aI\n\x0fParametersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.dwd.admin.v1.SqlValue:\x02\x38\x01\"N\n\x08SqlValue\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\x12%\n\x05items\x18\x03 \x03(\x0b\x32\x16.dwd.admin.v1.SqlValue\"\xc9\x01\n\rRunQueryReply\x12\'\n\x04head\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.QueryHeadH\x00\x12\'\n\x04rows\x18\x02 \x01(\x0b\x32\x17.dwd.admin.v1.QueryRowsH\x00\x12/\n\x08progress\x18\x03 \x01(\x0b\x32\x1b.dwd.admin.v1.QueryProgressH\x00\x12-\n\x07summary\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.QuerySummaryH\x00\x42\x06\n\x04part\"\'\n\tSqlColumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\"b\n\tQueryHead\x12(\n\x07\x63olumns\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.SqlColumn\x12+\n\nparameters\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.SqlColumn\"\x19\n\tQueryRows\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"J\n\rQueryProgress\x12\x15\n\x08\x66raction\x18\x01 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\rscanned_bytes\x18\x02 \x01(\x04\x42\x0b\n\t_fraction\"o\n\x0cQuerySummary\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04rows\x18\x02 \x01(\x04\x12\x15\n\rscanned_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07seconds\x18\x04 \x01(\x01\x12\x0c\n\x04plan\x18\x05 \x01(\t\x12\x0f\n\x07notices\x18\x06 \x03(\t\"T\n\x12ListQueriesRequest\x12\r\n\x05\x65nded\x18\x01 \x01(\x08\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x12\n\nsuspicious\x18\x03 \x01(\x08\x12\r\n\x05limit\x18\x04 \x01(\r\"R\n\x10ListQueriesReply\x12(\n\x07queries\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.QueryInfo\x12\x14\n\x0csilent_nodes\x18\x02 \x03(\t\"\xdf\x01\n\tQueryInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0c\n\x04\x64oor\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\r\n\x05shape\x18\x06 \x01(\t\x12\r\n\x05state\x18\x07 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x08 \x01(\x03\x12\x0f\n\x07seconds\x18\t \x01(\x01\x12\x0c\n\x04rows\x18\n \x01(\x04\x12\x15\n\rscanned_bytes\x18\x0b \x01(\x04\x12\x0c\n\x04\x63ode\x18\x0c \x01(\t\x12\x12\n\ntechniques\x18\r \x03(\t\".\n\x12\x43\x61ncelQueryRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\"\"\n\x12GetSqlUsageRequest\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\r\"^\n\x08SqlUsage\x12(\n\x07\x63harges\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.SqlCharge\x12\x18\n\x0b\x64\x61ily_bytes\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_daily_bytes\"N\n\tSqlCharge\x12\x0b\n\x03\x64\x61y\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0f\n\x07queries\x18\x03 \x01(\x04\x12\x15\n\rscanned_bytes\x18\x04 \x01(\x04\x32\x97\x03\n\x03Sql\x12H\n\x08RunQuery\x12\x1d.dwd.admin.v1.RunQueryRequest\x1a\x1b.dwd.admin.v1.RunQueryReply0\x01\x12l\n\x0bListQueries\x12 .dwd.admin.v1.ListQueriesRequest\x1a\x1e.dwd.admin.v1.ListQueriesReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/sql/queries\x12t\n\x0b\x43\x61ncelQuery\x12 .dwd.admin.v1.CancelQueryRequest\x1a\x17.dwd.admin.v1.QueryInfo\"*\x82\xd3\xe4\x93\x02$\"\x1f/api/v1/sql/queries/{id}:cancel:\x01*\x12\x62\n\x0bGetSqlUsage\x12 .dwd.admin.v1.GetSqlUsageRequest\x1a\x16.dwd.admin.v1.SqlUsage\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/sql/usageb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16\x64wd/admin/v1/sql.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xe6\x01\n\x0fRunQueryRequest\x12\x0c\n\x04text\x18\x01 \x01(\t\x12\x41\n\nparameters\x18\x02 \x03(\x0b\x32-.dwd.admin.v1.RunQueryRequest.ParametersEntry\x12\x0c\n\x04mode\x18\x03 \x01(\t\x12\x10\n\x08\x65ncoding\x18\x04 \x01(\t\x12\x17\n\x0ftimeout_seconds\x18\x05 \x01(\x01\x1aI\n\x0fParametersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12%\n\x05value\x18\x02 \x01(\x0b\x32\x16.dwd.admin.v1.SqlValue:\x02\x38\x01\"N\n\x08SqlValue\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\x12%\n\x05items\x18\x03 \x03(\x0b\x32\x16.dwd.admin.v1.SqlValue\"\xc9\x01\n\rRunQueryReply\x12\'\n\x04head\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.QueryHeadH\x00\x12\'\n\x04rows\x18\x02 \x01(\x0b\x32\x17.dwd.admin.v1.QueryRowsH\x00\x12/\n\x08progress\x18\x03 \x01(\x0b\x32\x1b.dwd.admin.v1.QueryProgressH\x00\x12-\n\x07summary\x18\x04 \x01(\x0b\x32\x1a.dwd.admin.v1.QuerySummaryH\x00\x42\x06\n\x04part\"\'\n\tSqlColumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\"b\n\tQueryHead\x12(\n\x07\x63olumns\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.SqlColumn\x12+\n\nparameters\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.SqlColumn\"\x19\n\tQueryRows\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"J\n\rQueryProgress\x12\x15\n\x08\x66raction\x18\x01 \x01(\x01H\x00\x88\x01\x01\x12\x15\n\rscanned_bytes\x18\x02 \x01(\x04\x42\x0b\n\t_fraction\"o\n\x0cQuerySummary\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04rows\x18\x02 \x01(\x04\x12\x15\n\rscanned_bytes\x18\x03 \x01(\x04\x12\x0f\n\x07seconds\x18\x04 \x01(\x01\x12\x0c\n\x04plan\x18\x05 \x01(\t\x12\x0f\n\x07notices\x18\x06 \x03(\t\"T\n\x12ListQueriesRequest\x12\r\n\x05\x65nded\x18\x01 \x01(\x08\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x12\n\nsuspicious\x18\x03 \x01(\x08\x12\r\n\x05limit\x18\x04 \x01(\r\"R\n\x10ListQueriesReply\x12(\n\x07queries\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.QueryInfo\x12\x14\n\x0csilent_nodes\x18\x02 \x03(\t\"\xdf\x01\n\tQueryInfo\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12\x0c\n\x04\x64oor\x18\x04 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x05 \x01(\t\x12\r\n\x05shape\x18\x06 \x01(\t\x12\r\n\x05state\x18\x07 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x08 \x01(\x03\x12\x0f\n\x07seconds\x18\t \x01(\x01\x12\x0c\n\x04rows\x18\n \x01(\x04\x12\x15\n\rscanned_bytes\x18\x0b \x01(\x04\x12\x0c\n\x04\x63ode\x18\x0c \x01(\t\x12\x12\n\ntechniques\x18\r \x03(\t\".\n\x12\x43\x61ncelQueryRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\"\"\n\x12GetSqlUsageRequest\x12\x0c\n\x04\x64\x61ys\x18\x01 \x01(\r\"^\n\x08SqlUsage\x12(\n\x07\x63harges\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.SqlCharge\x12\x18\n\x0b\x64\x61ily_bytes\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0e\n\x0c_daily_bytes\"N\n\tSqlCharge\x12\x0b\n\x03\x64\x61y\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0f\n\x07queries\x18\x03 \x01(\x04\x12\x15\n\rscanned_bytes\x18\x04 \x01(\x04\x32\xbe\x03\n\x03Sql\x12Q\n\x08RunQuery\x12\x1d.dwd.admin.v1.RunQueryRequest\x1a\x1b.dwd.admin.v1.RunQueryReply\"\x07\x8a\xb5\x18\x03\n\x01\x01\x30\x01\x12u\n\x0bListQueries\x12 .dwd.admin.v1.ListQueriesRequest\x1a\x1e.dwd.admin.v1.ListQueriesReply\"$\x8a\xb5\x18\x05\n\x01\x01\x10\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/sql/queries\x12\x81\x01\n\x0b\x43\x61ncelQuery\x12 .dwd.admin.v1.CancelQueryRequest\x1a\x17.dwd.admin.v1.QueryInfo\"7\x8a\xb5\x18\t\n\x01\x01\x10\x01(\x08\x30\x01\x82\xd3\xe4\x93\x02$\"\x1f/api/v1/sql/queries/{id}:cancel:\x01*\x12i\n\x0bGetSqlUsage\x12 .dwd.admin.v1.GetSqlUsageRequest\x1a\x16.dwd.admin.v1.SqlUsage\" \x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/sql/usageb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,44 +35,46 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._loaded_options = None
   _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._serialized_options = b'8\001'
+  _globals['_SQL'].methods_by_name['RunQuery']._loaded_options = None
+  _globals['_SQL'].methods_by_name['RunQuery']._serialized_options = b'\212\265\030\003\n\001\001'
   _globals['_SQL'].methods_by_name['ListQueries']._loaded_options = None
-  _globals['_SQL'].methods_by_name['ListQueries']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/sql/queries'
+  _globals['_SQL'].methods_by_name['ListQueries']._serialized_options = b'\212\265\030\005\n\001\001\020\001\202\323\344\223\002\025\022\023/api/v1/sql/queries'
   _globals['_SQL'].methods_by_name['CancelQuery']._loaded_options = None
-  _globals['_SQL'].methods_by_name['CancelQuery']._serialized_options = b'\202\323\344\223\002$\"\037/api/v1/sql/queries/{id}:cancel:\001*'
+  _globals['_SQL'].methods_by_name['CancelQuery']._serialized_options = b'\212\265\030\t\n\001\001\020\001(\0100\001\202\323\344\223\002$\"\037/api/v1/sql/queries/{id}:cancel:\001*'
   _globals['_SQL'].methods_by_name['GetSqlUsage']._loaded_options = None
-  _globals['_SQL'].methods_by_name['GetSqlUsage']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/sql/usage'
-  _globals['_RUNQUERYREQUEST']._serialized_start=71
-  _globals['_RUNQUERYREQUEST']._serialized_end=301
-  _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._serialized_start=228
-  _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._serialized_end=301
-  _globals['_SQLVALUE']._serialized_start=303
-  _globals['_SQLVALUE']._serialized_end=381
-  _globals['_RUNQUERYREPLY']._serialized_start=384
-  _globals['_RUNQUERYREPLY']._serialized_end=585
-  _globals['_SQLCOLUMN']._serialized_start=587
-  _globals['_SQLCOLUMN']._serialized_end=626
-  _globals['_QUERYHEAD']._serialized_start=628
-  _globals['_QUERYHEAD']._serialized_end=726
-  _globals['_QUERYROWS']._serialized_start=728
-  _globals['_QUERYROWS']._serialized_end=753
-  _globals['_QUERYPROGRESS']._serialized_start=755
-  _globals['_QUERYPROGRESS']._serialized_end=829
-  _globals['_QUERYSUMMARY']._serialized_start=831
-  _globals['_QUERYSUMMARY']._serialized_end=942
-  _globals['_LISTQUERIESREQUEST']._serialized_start=944
-  _globals['_LISTQUERIESREQUEST']._serialized_end=1028
-  _globals['_LISTQUERIESREPLY']._serialized_start=1030
-  _globals['_LISTQUERIESREPLY']._serialized_end=1112
-  _globals['_QUERYINFO']._serialized_start=1115
-  _globals['_QUERYINFO']._serialized_end=1338
-  _globals['_CANCELQUERYREQUEST']._serialized_start=1340
-  _globals['_CANCELQUERYREQUEST']._serialized_end=1386
-  _globals['_GETSQLUSAGEREQUEST']._serialized_start=1388
-  _globals['_GETSQLUSAGEREQUEST']._serialized_end=1422
-  _globals['_SQLUSAGE']._serialized_start=1424
-  _globals['_SQLUSAGE']._serialized_end=1518
-  _globals['_SQLCHARGE']._serialized_start=1520
-  _globals['_SQLCHARGE']._serialized_end=1598
-  _globals['_SQL']._serialized_start=1601
-  _globals['_SQL']._serialized_end=2008
+  _globals['_SQL'].methods_by_name['GetSqlUsage']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\023\022\021/api/v1/sql/usage'
+  _globals['_RUNQUERYREQUEST']._serialized_start=99
+  _globals['_RUNQUERYREQUEST']._serialized_end=329
+  _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._serialized_start=256
+  _globals['_RUNQUERYREQUEST_PARAMETERSENTRY']._serialized_end=329
+  _globals['_SQLVALUE']._serialized_start=331
+  _globals['_SQLVALUE']._serialized_end=409
+  _globals['_RUNQUERYREPLY']._serialized_start=412
+  _globals['_RUNQUERYREPLY']._serialized_end=613
+  _globals['_SQLCOLUMN']._serialized_start=615
+  _globals['_SQLCOLUMN']._serialized_end=654
+  _globals['_QUERYHEAD']._serialized_start=656
+  _globals['_QUERYHEAD']._serialized_end=754
+  _globals['_QUERYROWS']._serialized_start=756
+  _globals['_QUERYROWS']._serialized_end=781
+  _globals['_QUERYPROGRESS']._serialized_start=783
+  _globals['_QUERYPROGRESS']._serialized_end=857
+  _globals['_QUERYSUMMARY']._serialized_start=859
+  _globals['_QUERYSUMMARY']._serialized_end=970
+  _globals['_LISTQUERIESREQUEST']._serialized_start=972
+  _globals['_LISTQUERIESREQUEST']._serialized_end=1056
+  _globals['_LISTQUERIESREPLY']._serialized_start=1058
+  _globals['_LISTQUERIESREPLY']._serialized_end=1140
+  _globals['_QUERYINFO']._serialized_start=1143
+  _globals['_QUERYINFO']._serialized_end=1366
+  _globals['_CANCELQUERYREQUEST']._serialized_start=1368
+  _globals['_CANCELQUERYREQUEST']._serialized_end=1414
+  _globals['_GETSQLUSAGEREQUEST']._serialized_start=1416
+  _globals['_GETSQLUSAGEREQUEST']._serialized_end=1450
+  _globals['_SQLUSAGE']._serialized_start=1452
+  _globals['_SQLUSAGE']._serialized_end=1546
+  _globals['_SQLCHARGE']._serialized_start=1548
+  _globals['_SQLCHARGE']._serialized_end=1626
+  _globals['_SQL']._serialized_start=1629
+  _globals['_SQL']._serialized_end=2075
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/sql_views.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xd3\x01\n\x11\x43reateViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x03 \x01(\t\x12\x0f\n\x07\x63omment\x18\x04 \x01(\t\x12\x0f\n\x07replace\x18\x05 \x01(\x08\x12=\n\x07options\x18\x06 \x03(\x0b\x32,.dwd.admin.v1.CreateViewRequest.OptionsEntry\x1a.\n\x0cOptionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb0\x02\n\x07SqlView\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x03 \x01(\t\x12\x0f\n\x07\x63omment\x18\x04 \x01(\t\x12-\n\x07\x63olumns\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.SqlView.Column\x12\x12\n\ncreated_by\x18\x06 \x01(\t\x12\x17\n\x0f\x63reated_unix_ms\x18\x07 \x01(\x03\x12\x33\n\x07options\x18\x08 \x03(\x0b\x32\".dwd.admin.v1.SqlView.OptionsEntry\x1a$\n\x06\x43olumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x1a.\n\x0cOptionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x12\n\x10ListViewsRequest\"6\n\x0eListViewsReply\x12$\n\x05views\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.SqlView\"\x1e\n\x0eGetViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1f\n\x0f\x44ropViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x0f\n\rDropViewReply2\xa0\x03\n\x08SqlViews\x12\x62\n\nCreateView\x12\x1f.dwd.admin.v1.CreateViewRequest\x1a\x15.dwd.admin.v1.SqlView\"\x1c\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/sql-views:\x01*\x12\x64\n\tListViews\x12\x1e.dwd.admin.v1.ListViewsRequest\x1a\x1c.dwd.admin.v1.ListViewsReply\"\x19\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/sql-views\x12`\n\x07GetView\x12\x1c.dwd.admin.v1.GetViewRequest\x1a\x15.dwd.admin.v1.SqlView\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/sql-views/{name}\x12h\n\x08\x44ropView\x12\x1d.dwd.admin.v1.DropViewRequest\x1a\x1b.dwd.admin.v1.DropViewReply\" \x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/sql-views/{name}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/admin/v1/sql_views.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xd3\x01\n\x11\x43reateViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x03 \x01(\t\x12\x0f\n\x07\x63omment\x18\x04 \x01(\t\x12\x0f\n\x07replace\x18\x05 \x01(\x08\x12=\n\x07options\x18\x06 \x03(\x0b\x32,.dwd.admin.v1.CreateViewRequest.OptionsEntry\x1a.\n\x0cOptionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\xb0\x02\n\x07SqlView\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07pattern\x18\x02 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x03 \x01(\t\x12\x0f\n\x07\x63omment\x18\x04 \x01(\t\x12-\n\x07\x63olumns\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.SqlView.Column\x12\x12\n\ncreated_by\x18\x06 \x01(\t\x12\x17\n\x0f\x63reated_unix_ms\x18\x07 \x01(\x03\x12\x33\n\x07options\x18\x08 \x03(\x0b\x32\".dwd.admin.v1.SqlView.OptionsEntry\x1a$\n\x06\x43olumn\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04type\x18\x02 \x01(\t\x1a.\n\x0cOptionsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\x12\n\x10ListViewsRequest\"6\n\x0eListViewsReply\x12$\n\x05views\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.SqlView\"\x1e\n\x0eGetViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1f\n\x0f\x44ropViewRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x0f\n\rDropViewReply2\xc2\x03\n\x08SqlViews\x12l\n\nCreateView\x12\x1f.dwd.admin.v1.CreateViewRequest\x1a\x15.dwd.admin.v1.SqlView\"&\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x16\"\x11/api/v1/sql-views:\x01*\x12k\n\tListViews\x12\x1e.dwd.admin.v1.ListViewsRequest\x1a\x1c.dwd.admin.v1.ListViewsReply\" \x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x13\x12\x11/api/v1/sql-views\x12g\n\x07GetView\x12\x1c.dwd.admin.v1.GetViewRequest\x1a\x15.dwd.admin.v1.SqlView\"\'\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/sql-views/{name}\x12r\n\x08\x44ropView\x12\x1d.dwd.admin.v1.DropViewRequest\x1a\x1b.dwd.admin.v1.DropViewReply\"*\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1a*\x18/api/v1/sql-views/{name}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,33 +38,33 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SQLVIEW_OPTIONSENTRY']._loaded_options = None
   _globals['_SQLVIEW_OPTIONSENTRY']._serialized_options = b'8\001'
   _globals['_SQLVIEWS'].methods_by_name['CreateView']._loaded_options = None
-  _globals['_SQLVIEWS'].methods_by_name['CreateView']._serialized_options = b'\202\323\344\223\002\026\"\021/api/v1/sql-views:\001*'
+  _globals['_SQLVIEWS'].methods_by_name['CreateView']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\026\"\021/api/v1/sql-views:\001*'
   _globals['_SQLVIEWS'].methods_by_name['ListViews']._loaded_options = None
-  _globals['_SQLVIEWS'].methods_by_name['ListViews']._serialized_options = b'\202\323\344\223\002\023\022\021/api/v1/sql-views'
+  _globals['_SQLVIEWS'].methods_by_name['ListViews']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\023\022\021/api/v1/sql-views'
   _globals['_SQLVIEWS'].methods_by_name['GetView']._loaded_options = None
-  _globals['_SQLVIEWS'].methods_by_name['GetView']._serialized_options = b'\202\323\344\223\002\032\022\030/api/v1/sql-views/{name}'
+  _globals['_SQLVIEWS'].methods_by_name['GetView']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\032\022\030/api/v1/sql-views/{name}'
   _globals['_SQLVIEWS'].methods_by_name['DropView']._loaded_options = None
-  _globals['_SQLVIEWS'].methods_by_name['DropView']._serialized_options = b'\202\323\344\223\002\032*\030/api/v1/sql-views/{name}'
-  _globals['_CREATEVIEWREQUEST']._serialized_start=77
-  _globals['_CREATEVIEWREQUEST']._serialized_end=288
-  _globals['_CREATEVIEWREQUEST_OPTIONSENTRY']._serialized_start=242
-  _globals['_CREATEVIEWREQUEST_OPTIONSENTRY']._serialized_end=288
-  _globals['_SQLVIEW']._serialized_start=291
-  _globals['_SQLVIEW']._serialized_end=595
-  _globals['_SQLVIEW_COLUMN']._serialized_start=511
-  _globals['_SQLVIEW_COLUMN']._serialized_end=547
-  _globals['_SQLVIEW_OPTIONSENTRY']._serialized_start=242
-  _globals['_SQLVIEW_OPTIONSENTRY']._serialized_end=288
-  _globals['_LISTVIEWSREQUEST']._serialized_start=597
-  _globals['_LISTVIEWSREQUEST']._serialized_end=615
-  _globals['_LISTVIEWSREPLY']._serialized_start=617
-  _globals['_LISTVIEWSREPLY']._serialized_end=671
-  _globals['_GETVIEWREQUEST']._serialized_start=673
-  _globals['_GETVIEWREQUEST']._serialized_end=703
-  _globals['_DROPVIEWREQUEST']._serialized_start=705
-  _globals['_DROPVIEWREQUEST']._serialized_end=736
-  _globals['_DROPVIEWREPLY']._serialized_start=738
-  _globals['_DROPVIEWREPLY']._serialized_end=753
-  _globals['_SQLVIEWS']._serialized_start=756
-  _globals['_SQLVIEWS']._serialized_end=1172
+  _globals['_SQLVIEWS'].methods_by_name['DropView']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\032*\030/api/v1/sql-views/{name}'
+  _globals['_CREATEVIEWREQUEST']._serialized_start=105
+  _globals['_CREATEVIEWREQUEST']._serialized_end=316
+  _globals['_CREATEVIEWREQUEST_OPTIONSENTRY']._serialized_start=270
+  _globals['_CREATEVIEWREQUEST_OPTIONSENTRY']._serialized_end=316
+  _globals['_SQLVIEW']._serialized_start=319
+  _globals['_SQLVIEW']._serialized_end=623
+  _globals['_SQLVIEW_COLUMN']._serialized_start=539
+  _globals['_SQLVIEW_COLUMN']._serialized_end=575
+  _globals['_SQLVIEW_OPTIONSENTRY']._serialized_start=270
+  _globals['_SQLVIEW_OPTIONSENTRY']._serialized_end=316
+  _globals['_LISTVIEWSREQUEST']._serialized_start=625
+  _globals['_LISTVIEWSREQUEST']._serialized_end=643
+  _globals['_LISTVIEWSREPLY']._serialized_start=645
+  _globals['_LISTVIEWSREPLY']._serialized_end=699
+  _globals['_GETVIEWREQUEST']._serialized_start=701
+  _globals['_GETVIEWREQUEST']._serialized_end=731
+  _globals['_DROPVIEWREQUEST']._serialized_start=733
+  _globals['_DROPVIEWREQUEST']._serialized_end=764
+  _globals['_DROPVIEWREPLY']._serialized_start=766
+  _globals['_DROPVIEWREPLY']._serialized_end=781
+  _globals['_SQLVIEWS']._serialized_start=784
+  _globals['_SQLVIEWS']._serialized_end=1234
 # @@protoc_insertion_point(module_scope)

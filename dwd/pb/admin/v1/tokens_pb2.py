@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/tokens.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xe0\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\x12#\n\x06scopes\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Scope\x12\r\n\x05state\x18\x06 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0f\x63reated_unix_ms\x18\x08 \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\ncreated_by\x18\n \x01(\t\x12\x0e\n\x06secret\x18\x0b \x01(\t\"7\n\x05Scope\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\t\"q\n\x12\x43reateTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12#\n\x06scopes\x18\x04 \x03(\x0b\x32\x13.dwd.admin.v1.Scope\x12\x0c\n\x04\x64\x61ys\x18\x05 \x01(\r\"\x13\n\x11ListTokensRequest\"K\n\x0fListTokensReply\x12#\n\x06tokens\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Token\x12\x13\n\x0bnow_unix_ms\x18\x02 \x01(\x03\"\x1d\n\x0fGetTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\" \n\x12RevokeTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t2\x8f\x03\n\x06Tokens\x12_\n\x0b\x43reateToken\x12 .dwd.admin.v1.CreateTokenRequest\x1a\x13.dwd.admin.v1.Token\"\x19\x82\xd3\xe4\x93\x02\x13\"\x0e/api/v1/tokens:\x01*\x12\x64\n\nListTokens\x12\x1f.dwd.admin.v1.ListTokensRequest\x1a\x1d.dwd.admin.v1.ListTokensReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/tokens\x12[\n\x08GetToken\x12\x1d.dwd.admin.v1.GetTokenRequest\x1a\x13.dwd.admin.v1.Token\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/tokens/{id}\x12\x61\n\x0bRevokeToken\x12 .dwd.admin.v1.RevokeTokenRequest\x1a\x13.dwd.admin.v1.Token\"\x1b\x82\xd3\xe4\x93\x02\x15*\x13/api/v1/tokens/{id}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19\x64wd/admin/v1/tokens.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xe0\x01\n\x05Token\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0c\n\x04user\x18\x04 \x01(\t\x12#\n\x06scopes\x18\x05 \x03(\x0b\x32\x13.dwd.admin.v1.Scope\x12\r\n\x05state\x18\x06 \x01(\t\x12\x17\n\x0f\x65xpires_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0f\x63reated_unix_ms\x18\x08 \x01(\x03\x12\x17\n\x0f\x63hanged_unix_ms\x18\t \x01(\x03\x12\x12\n\ncreated_by\x18\n \x01(\t\x12\x0e\n\x06secret\x18\x0b \x01(\t\"7\n\x05Scope\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x0e\n\x06\x61\x63\x63\x65ss\x18\x03 \x01(\t\"q\n\x12\x43reateTokenRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04role\x18\x02 \x01(\t\x12\x0c\n\x04user\x18\x03 \x01(\t\x12#\n\x06scopes\x18\x04 \x03(\x0b\x32\x13.dwd.admin.v1.Scope\x12\x0c\n\x04\x64\x61ys\x18\x05 \x01(\r\"\x13\n\x11ListTokensRequest\"K\n\x0fListTokensReply\x12#\n\x06tokens\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Token\x12\x13\n\x0bnow_unix_ms\x18\x02 \x01(\x03\"\x1d\n\x0fGetTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t\" \n\x12RevokeTokenRequest\x12\n\n\x02id\x18\x01 \x01(\t2\xaf\x03\n\x06Tokens\x12h\n\x0b\x43reateToken\x12 .dwd.admin.v1.CreateTokenRequest\x1a\x13.dwd.admin.v1.Token\"\"\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x13\"\x0e/api/v1/tokens:\x01*\x12k\n\nListTokens\x12\x1f.dwd.admin.v1.ListTokensRequest\x1a\x1d.dwd.admin.v1.ListTokensReply\"\x1d\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/tokens\x12\x62\n\x08GetToken\x12\x1d.dwd.admin.v1.GetTokenRequest\x1a\x13.dwd.admin.v1.Token\"\"\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/tokens/{id}\x12j\n\x0bRevokeToken\x12 .dwd.admin.v1.RevokeTokenRequest\x1a\x13.dwd.admin.v1.Token\"$\x8a\xb5\x18\x05\n\x01\x02\x30\x01\x82\xd3\xe4\x93\x02\x15*\x13/api/v1/tokens/{id}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,27 +34,27 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.tokens_pb2', _
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_TOKENS'].methods_by_name['CreateToken']._loaded_options = None
-  _globals['_TOKENS'].methods_by_name['CreateToken']._serialized_options = b'\202\323\344\223\002\023\"\016/api/v1/tokens:\001*'
+  _globals['_TOKENS'].methods_by_name['CreateToken']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\023\"\016/api/v1/tokens:\001*'
   _globals['_TOKENS'].methods_by_name['ListTokens']._loaded_options = None
-  _globals['_TOKENS'].methods_by_name['ListTokens']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/tokens'
+  _globals['_TOKENS'].methods_by_name['ListTokens']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\020\022\016/api/v1/tokens'
   _globals['_TOKENS'].methods_by_name['GetToken']._loaded_options = None
-  _globals['_TOKENS'].methods_by_name['GetToken']._serialized_options = b'\202\323\344\223\002\025\022\023/api/v1/tokens/{id}'
+  _globals['_TOKENS'].methods_by_name['GetToken']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\025\022\023/api/v1/tokens/{id}'
   _globals['_TOKENS'].methods_by_name['RevokeToken']._loaded_options = None
-  _globals['_TOKENS'].methods_by_name['RevokeToken']._serialized_options = b'\202\323\344\223\002\025*\023/api/v1/tokens/{id}'
-  _globals['_TOKEN']._serialized_start=74
-  _globals['_TOKEN']._serialized_end=298
-  _globals['_SCOPE']._serialized_start=300
-  _globals['_SCOPE']._serialized_end=355
-  _globals['_CREATETOKENREQUEST']._serialized_start=357
-  _globals['_CREATETOKENREQUEST']._serialized_end=470
-  _globals['_LISTTOKENSREQUEST']._serialized_start=472
-  _globals['_LISTTOKENSREQUEST']._serialized_end=491
-  _globals['_LISTTOKENSREPLY']._serialized_start=493
-  _globals['_LISTTOKENSREPLY']._serialized_end=568
-  _globals['_GETTOKENREQUEST']._serialized_start=570
-  _globals['_GETTOKENREQUEST']._serialized_end=599
-  _globals['_REVOKETOKENREQUEST']._serialized_start=601
-  _globals['_REVOKETOKENREQUEST']._serialized_end=633
-  _globals['_TOKENS']._serialized_start=636
-  _globals['_TOKENS']._serialized_end=1035
+  _globals['_TOKENS'].methods_by_name['RevokeToken']._serialized_options = b'\212\265\030\005\n\001\0020\001\202\323\344\223\002\025*\023/api/v1/tokens/{id}'
+  _globals['_TOKEN']._serialized_start=102
+  _globals['_TOKEN']._serialized_end=326
+  _globals['_SCOPE']._serialized_start=328
+  _globals['_SCOPE']._serialized_end=383
+  _globals['_CREATETOKENREQUEST']._serialized_start=385
+  _globals['_CREATETOKENREQUEST']._serialized_end=498
+  _globals['_LISTTOKENSREQUEST']._serialized_start=500
+  _globals['_LISTTOKENSREQUEST']._serialized_end=519
+  _globals['_LISTTOKENSREPLY']._serialized_start=521
+  _globals['_LISTTOKENSREPLY']._serialized_end=596
+  _globals['_GETTOKENREQUEST']._serialized_start=598
+  _globals['_GETTOKENREQUEST']._serialized_end=627
+  _globals['_REVOKETOKENREQUEST']._serialized_start=629
+  _globals['_REVOKETOKENREQUEST']._serialized_end=661
+  _globals['_TOKENS']._serialized_start=664
+  _globals['_TOKENS']._serialized_end=1095
 # @@protoc_insertion_point(module_scope)

@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import admin_pb2 as dwd_dot_admin_dot_v1_dot_admin__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/topology.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1cgoogle/api/annotations.proto\"\"\n\x0fShowTreeRequest\x12\x0f\n\x07\x64own_to\x18\x01 \x01(\t\"\xab\x01\n\x08LossCost\x12\x1c\n\x0f\x66ragments_spare\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x12\n\nunreadable\x18\x02 \x03(\t\x12\x18\n\x0bvotes_spare\x18\x03 \x01(\x05H\x01\x88\x01\x01\x12\x16\n\x0egroups_stopped\x18\x04 \x01(\r\x12\x17\n\x0f\x63ontrol_stopped\x18\x05 \x01(\x08\x42\x12\n\x10_fragments_spareB\x0e\n\x0c_votes_spare\"\xd8\x01\n\rFailureDomain\x12\r\n\x05level\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x64\x65pth\x18\x03 \x01(\r\x12\x0e\n\x06health\x18\x04 \x01(\t\x12\r\n\x05notes\x18\x05 \x03(\t\x12\x12\n\nused_bytes\x18\x06 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x07 \x01(\x04\x12\'\n\x07if_lost\x18\x08 \x01(\x0b\x32\x16.dwd.admin.v1.LossCost\x12*\n\x07verdict\x18\t \x01(\x0b\x32\x19.dwd.admin.v1.LossVerdict\"v\n\rWhatIfRequest\x12\x0f\n\x07\x64\x65vices\x18\x01 \x03(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x16\n\x0emetadata_disks\x18\x03 \x03(\t\x12\r\n\x05racks\x18\x04 \x03(\t\x12\r\n\x05zones\x18\x05 \x03(\t\x12\x0f\n\x07regions\x18\x06 \x03(\t\"Y\n\x0bWhatIfReply\x12*\n\x07verdict\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.LossVerdict\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x03 \x03(\t\"r\n\rShowTreeReply\x12,\n\x07\x64omains\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.FailureDomain\x12#\n\x03now\x18\x02 \x01(\x0b\x32\x16.dwd.admin.v1.LossCost\x12\x0e\n\x06\x64oubts\x18\x03 \x03(\t\"1\n\x10ListGoalsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"W\n\x08GoalInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04goal\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"E\n\x0eListGoalsReply\x12%\n\x05goals\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.GoalInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x16\n\x14ShowAutopilotRequest\"`\n\x0c\x44\x65\x61\x64NodeInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1a\n\x12\x64own_since_unix_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x64ue_unix_ms\x18\x03 \x01(\x03\x12\x11\n\twaits_for\x18\x04 \x01(\t\"g\n\x12ShowAutopilotReply\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x15\n\rgrace_seconds\x18\x02 \x01(\r\x12)\n\x05nodes\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.DeadNodeInfo\"U\n\x15SetMaintenanceRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\r\x12\x0e\n\x06reason\x18\x04 \x01(\t\";\n\x13SetMaintenanceReply\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\"\x14\n\x12TellTrafficRequest\"4\n\x10TellTrafficReply\x12\x0e\n\x06\x63losed\x18\x01 \x01(\x08\x12\x10\n\x08requests\x18\x02 \x01(\r2\x8b\x05\n\x08Topology\x12`\n\x08ShowTree\x12\x1d.dwd.admin.v1.ShowTreeRequest\x1a\x1b.dwd.admin.v1.ShowTreeReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/topology\x12\x62\n\x06WhatIf\x12\x1b.dwd.admin.v1.WhatIfRequest\x1a\x19.dwd.admin.v1.WhatIfReply\" \x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/topology/what-if\x12i\n\tListGoals\x12\x1e.dwd.admin.v1.ListGoalsRequest\x1a\x1c.dwd.admin.v1.ListGoalsReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/topology/goals\x12y\n\rShowAutopilot\x12\".dwd.admin.v1.ShowAutopilotRequest\x1a .dwd.admin.v1.ShowAutopilotReply\"\"\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/topology/autopilot\x12\x81\x01\n\x0eSetMaintenance\x12#.dwd.admin.v1.SetMaintenanceRequest\x1a!.dwd.admin.v1.SetMaintenanceReply\"\'\x82\xd3\xe4\x93\x02!\x1a\x1c/api/v1/topology/maintenance:\x01*\x12O\n\x0bTellTraffic\x12 .dwd.admin.v1.TellTrafficRequest\x1a\x1e.dwd.admin.v1.TellTrafficReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/topology.proto\x12\x0c\x64wd.admin.v1\x1a\x18\x64wd/admin/v1/admin.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\"\n\x0fShowTreeRequest\x12\x0f\n\x07\x64own_to\x18\x01 \x01(\t\"\xab\x01\n\x08LossCost\x12\x1c\n\x0f\x66ragments_spare\x18\x01 \x01(\x05H\x00\x88\x01\x01\x12\x12\n\nunreadable\x18\x02 \x03(\t\x12\x18\n\x0bvotes_spare\x18\x03 \x01(\x05H\x01\x88\x01\x01\x12\x16\n\x0egroups_stopped\x18\x04 \x01(\r\x12\x17\n\x0f\x63ontrol_stopped\x18\x05 \x01(\x08\x42\x12\n\x10_fragments_spareB\x0e\n\x0c_votes_spare\"\xd8\x01\n\rFailureDomain\x12\r\n\x05level\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05\x64\x65pth\x18\x03 \x01(\r\x12\x0e\n\x06health\x18\x04 \x01(\t\x12\r\n\x05notes\x18\x05 \x03(\t\x12\x12\n\nused_bytes\x18\x06 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x07 \x01(\x04\x12\'\n\x07if_lost\x18\x08 \x01(\x0b\x32\x16.dwd.admin.v1.LossCost\x12*\n\x07verdict\x18\t \x01(\x0b\x32\x19.dwd.admin.v1.LossVerdict\"v\n\rWhatIfRequest\x12\x0f\n\x07\x64\x65vices\x18\x01 \x03(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x16\n\x0emetadata_disks\x18\x03 \x03(\t\x12\r\n\x05racks\x18\x04 \x03(\t\x12\r\n\x05zones\x18\x05 \x03(\t\x12\x0f\n\x07regions\x18\x06 \x03(\t\"Y\n\x0bWhatIfReply\x12*\n\x07verdict\x18\x01 \x01(\x0b\x32\x19.dwd.admin.v1.LossVerdict\x12\r\n\x05nodes\x18\x02 \x03(\t\x12\x0f\n\x07\x64\x65vices\x18\x03 \x03(\t\"r\n\rShowTreeReply\x12,\n\x07\x64omains\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.FailureDomain\x12#\n\x03now\x18\x02 \x01(\x0b\x32\x16.dwd.admin.v1.LossCost\x12\x0e\n\x06\x64oubts\x18\x03 \x03(\t\"1\n\x10ListGoalsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"W\n\x08GoalInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0c\n\x04goal\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0e\n\x06reason\x18\x04 \x01(\t\x12\x0e\n\x06remedy\x18\x05 \x01(\t\"E\n\x0eListGoalsReply\x12%\n\x05goals\x18\x01 \x03(\x0b\x32\x16.dwd.admin.v1.GoalInfo\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\x16\n\x14ShowAutopilotRequest\"`\n\x0c\x44\x65\x61\x64NodeInfo\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1a\n\x12\x64own_since_unix_ms\x18\x02 \x01(\x03\x12\x13\n\x0b\x64ue_unix_ms\x18\x03 \x01(\x03\x12\x11\n\twaits_for\x18\x04 \x01(\t\"g\n\x12ShowAutopilotReply\x12\x0f\n\x07\x65nabled\x18\x01 \x01(\x08\x12\x15\n\rgrace_seconds\x18\x02 \x01(\r\x12)\n\x05nodes\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.DeadNodeInfo\"U\n\x15SetMaintenanceRequest\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\x0f\n\x07seconds\x18\x03 \x01(\r\x12\x0e\n\x06reason\x18\x04 \x01(\t\";\n\x13SetMaintenanceReply\x12\r\n\x05nodes\x18\x01 \x03(\t\x12\x15\n\runtil_unix_ms\x18\x02 \x01(\x03\"\x14\n\x12TellTrafficRequest\"4\n\x10TellTrafficReply\x12\x0e\n\x06\x63losed\x18\x01 \x01(\x08\x12\x10\n\x08requests\x18\x02 \x01(\r2\xbe\x05\n\x08Topology\x12i\n\x08ShowTree\x12\x1d.dwd.admin.v1.ShowTreeRequest\x1a\x1b.dwd.admin.v1.ShowTreeReply\"!\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/topology\x12k\n\x06WhatIf\x12\x1b.dwd.admin.v1.WhatIfRequest\x1a\x19.dwd.admin.v1.WhatIfReply\")\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1a\x12\x18/api/v1/topology/what-if\x12p\n\tListGoals\x12\x1e.dwd.admin.v1.ListGoalsRequest\x1a\x1c.dwd.admin.v1.ListGoalsReply\"%\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/topology/goals\x12\x80\x01\n\rShowAutopilot\x12\".dwd.admin.v1.ShowAutopilotRequest\x1a .dwd.admin.v1.ShowAutopilotReply\")\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x1c\x12\x1a/api/v1/topology/autopilot\x12\x8b\x01\n\x0eSetMaintenance\x12#.dwd.admin.v1.SetMaintenanceRequest\x1a!.dwd.admin.v1.SetMaintenanceReply\"1\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02!\x1a\x1c/api/v1/topology/maintenance:\x01*\x12W\n\x0bTellTraffic\x12 .dwd.admin.v1.TellTrafficRequest\x1a\x1e.dwd.admin.v1.TellTrafficReply\"\x06\x8a\xb5\x18\x02\x10\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -34,47 +35,49 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.topology_pb2',
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_TOPOLOGY'].methods_by_name['ShowTree']._loaded_options = None
-  _globals['_TOPOLOGY'].methods_by_name['ShowTree']._serialized_options = b'\202\323\344\223\002\022\022\020/api/v1/topology'
+  _globals['_TOPOLOGY'].methods_by_name['ShowTree']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\022\022\020/api/v1/topology'
   _globals['_TOPOLOGY'].methods_by_name['WhatIf']._loaded_options = None
-  _globals['_TOPOLOGY'].methods_by_name['WhatIf']._serialized_options = b'\202\323\344\223\002\032\022\030/api/v1/topology/what-if'
+  _globals['_TOPOLOGY'].methods_by_name['WhatIf']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\032\022\030/api/v1/topology/what-if'
   _globals['_TOPOLOGY'].methods_by_name['ListGoals']._loaded_options = None
-  _globals['_TOPOLOGY'].methods_by_name['ListGoals']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/topology/goals'
+  _globals['_TOPOLOGY'].methods_by_name['ListGoals']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\030\022\026/api/v1/topology/goals'
   _globals['_TOPOLOGY'].methods_by_name['ShowAutopilot']._loaded_options = None
-  _globals['_TOPOLOGY'].methods_by_name['ShowAutopilot']._serialized_options = b'\202\323\344\223\002\034\022\032/api/v1/topology/autopilot'
+  _globals['_TOPOLOGY'].methods_by_name['ShowAutopilot']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\034\022\032/api/v1/topology/autopilot'
   _globals['_TOPOLOGY'].methods_by_name['SetMaintenance']._loaded_options = None
-  _globals['_TOPOLOGY'].methods_by_name['SetMaintenance']._serialized_options = b'\202\323\344\223\002!\032\034/api/v1/topology/maintenance:\001*'
-  _globals['_SHOWTREEREQUEST']._serialized_start=101
-  _globals['_SHOWTREEREQUEST']._serialized_end=135
-  _globals['_LOSSCOST']._serialized_start=138
-  _globals['_LOSSCOST']._serialized_end=309
-  _globals['_FAILUREDOMAIN']._serialized_start=312
-  _globals['_FAILUREDOMAIN']._serialized_end=528
-  _globals['_WHATIFREQUEST']._serialized_start=530
-  _globals['_WHATIFREQUEST']._serialized_end=648
-  _globals['_WHATIFREPLY']._serialized_start=650
-  _globals['_WHATIFREPLY']._serialized_end=739
-  _globals['_SHOWTREEREPLY']._serialized_start=741
-  _globals['_SHOWTREEREPLY']._serialized_end=855
-  _globals['_LISTGOALSREQUEST']._serialized_start=857
-  _globals['_LISTGOALSREQUEST']._serialized_end=906
-  _globals['_GOALINFO']._serialized_start=908
-  _globals['_GOALINFO']._serialized_end=995
-  _globals['_LISTGOALSREPLY']._serialized_start=997
-  _globals['_LISTGOALSREPLY']._serialized_end=1066
-  _globals['_SHOWAUTOPILOTREQUEST']._serialized_start=1068
-  _globals['_SHOWAUTOPILOTREQUEST']._serialized_end=1090
-  _globals['_DEADNODEINFO']._serialized_start=1092
-  _globals['_DEADNODEINFO']._serialized_end=1188
-  _globals['_SHOWAUTOPILOTREPLY']._serialized_start=1190
-  _globals['_SHOWAUTOPILOTREPLY']._serialized_end=1293
-  _globals['_SETMAINTENANCEREQUEST']._serialized_start=1295
-  _globals['_SETMAINTENANCEREQUEST']._serialized_end=1380
-  _globals['_SETMAINTENANCEREPLY']._serialized_start=1382
-  _globals['_SETMAINTENANCEREPLY']._serialized_end=1441
-  _globals['_TELLTRAFFICREQUEST']._serialized_start=1443
-  _globals['_TELLTRAFFICREQUEST']._serialized_end=1463
-  _globals['_TELLTRAFFICREPLY']._serialized_start=1465
-  _globals['_TELLTRAFFICREPLY']._serialized_end=1517
-  _globals['_TOPOLOGY']._serialized_start=1520
-  _globals['_TOPOLOGY']._serialized_end=2171
+  _globals['_TOPOLOGY'].methods_by_name['SetMaintenance']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002!\032\034/api/v1/topology/maintenance:\001*'
+  _globals['_TOPOLOGY'].methods_by_name['TellTraffic']._loaded_options = None
+  _globals['_TOPOLOGY'].methods_by_name['TellTraffic']._serialized_options = b'\212\265\030\002\020\001'
+  _globals['_SHOWTREEREQUEST']._serialized_start=129
+  _globals['_SHOWTREEREQUEST']._serialized_end=163
+  _globals['_LOSSCOST']._serialized_start=166
+  _globals['_LOSSCOST']._serialized_end=337
+  _globals['_FAILUREDOMAIN']._serialized_start=340
+  _globals['_FAILUREDOMAIN']._serialized_end=556
+  _globals['_WHATIFREQUEST']._serialized_start=558
+  _globals['_WHATIFREQUEST']._serialized_end=676
+  _globals['_WHATIFREPLY']._serialized_start=678
+  _globals['_WHATIFREPLY']._serialized_end=767
+  _globals['_SHOWTREEREPLY']._serialized_start=769
+  _globals['_SHOWTREEREPLY']._serialized_end=883
+  _globals['_LISTGOALSREQUEST']._serialized_start=885
+  _globals['_LISTGOALSREQUEST']._serialized_end=934
+  _globals['_GOALINFO']._serialized_start=936
+  _globals['_GOALINFO']._serialized_end=1023
+  _globals['_LISTGOALSREPLY']._serialized_start=1025
+  _globals['_LISTGOALSREPLY']._serialized_end=1094
+  _globals['_SHOWAUTOPILOTREQUEST']._serialized_start=1096
+  _globals['_SHOWAUTOPILOTREQUEST']._serialized_end=1118
+  _globals['_DEADNODEINFO']._serialized_start=1120
+  _globals['_DEADNODEINFO']._serialized_end=1216
+  _globals['_SHOWAUTOPILOTREPLY']._serialized_start=1218
+  _globals['_SHOWAUTOPILOTREPLY']._serialized_end=1321
+  _globals['_SETMAINTENANCEREQUEST']._serialized_start=1323
+  _globals['_SETMAINTENANCEREQUEST']._serialized_end=1408
+  _globals['_SETMAINTENANCEREPLY']._serialized_start=1410
+  _globals['_SETMAINTENANCEREPLY']._serialized_end=1469
+  _globals['_TELLTRAFFICREQUEST']._serialized_start=1471
+  _globals['_TELLTRAFFICREQUEST']._serialized_end=1491
+  _globals['_TELLTRAFFICREPLY']._serialized_start=1493
+  _globals['_TELLTRAFFICREPLY']._serialized_end=1545
+  _globals['_TOPOLOGY']._serialized_start=1548
+  _globals['_TOPOLOGY']._serialized_end=2250
 # @@protoc_insertion_point(module_scope)

@@ -23,10 +23,11 @@ _sym_db = _symbol_database.Default()
 
 
 from dwd.pb.admin.v1 import jobs_pb2 as dwd_dot_admin_dot_v1_dot_jobs__pb2
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/upgrades.proto\x12\x0c\x64wd.admin.v1\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x1cgoogle/api/annotations.proto\"\x8c\x01\n\x13\x43heckUpgradeRequest\x12\x43\n\targuments\x18\x01 \x03(\x0b\x32\x30.dwd.admin.v1.CheckUpgradeRequest.ArgumentsEntry\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"?\n\x11\x43heckUpgradeReply\x12*\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.UpgradeCheck\"[\n\x0cUpgradeCheck\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05\x66ound\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\x12\x10\n\x08waivable\x18\x05 \x01(\x08\"$\n\x12ShowUpgradeRequest\x12\x0e\n\x06number\x18\x01 \x01(\r\"\xa4\x02\n\rUpgradeStatus\x12\x0f\n\x07summary\x18\x01 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x02 \x01(\x08\x12\x0c\n\x04next\x18\x03 \x01(\t\x12\x10\n\x08way_back\x18\x04 \x01(\t\x12\x11\n\tfinalized\x18\x05 \x01(\t\x12*\n\x07upgrade\x18\x06 \x01(\x0b\x32\x19.dwd.admin.v1.UpgradeInfo\x12\"\n\x03job\x18\x07 \x01(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12(\n\x05nodes\x18\x08 \x03(\x0b\x32\x19.dwd.admin.v1.UpgradeNode\x12.\n\x08passages\x18\t \x03(\x0b\x32\x1c.dwd.admin.v1.UpgradePassage\x12\r\n\x05stale\x18\n \x01(\x08\"\xff\x01\n\x0bUpgradeInfo\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0e\n\x06target\x18\x03 \x01(\t\x12\r\n\x05phase\x18\x04 \x01(\t\x12\x0e\n\x06method\x18\x05 \x01(\t\x12\x0e\n\x06\x63\x61nary\x18\x06 \x01(\t\x12\x0e\n\x06soaked\x18\x07 \x01(\t\x12\x0e\n\x06reason\x18\x08 \x01(\t\x12\x0e\n\x06waived\x18\t \x03(\t\x12\x0b\n\x03job\x18\n \x01(\t\x12\n\n\x02\x62y\x18\x0b \x01(\t\x12\x17\n\x0fstarted_unix_ms\x18\x0c \x01(\x03\x12\x15\n\rphase_unix_ms\x18\r \x01(\x03\x12\x18\n\x10\x66inalize_unix_ms\x18\x0e \x01(\x03\"I\n\x0bUpgradeNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07release\x18\x04 \x01(\t\"\xe4\x01\n\x0eUpgradePassage\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x0f\n\x07release\x18\x02 \x01(\t\x12\x0c\n\x04\x62\x61\x63k\x18\x03 \x01(\x08\x12\r\n\x05stage\x18\x04 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x05 \x01(\x03\x12:\n\x07seconds\x18\x06 \x03(\x0b\x32).dwd.admin.v1.UpgradePassage.SecondsEntry\x12\x0e\n\x06reason\x18\x07 \x01(\t\x1a.\n\x0cSecondsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\x15\n\x13ListUpgradesRequest\"@\n\x11ListUpgradesReply\x12+\n\x08upgrades\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.UpgradeInfo\"\x15\n\x13PauseUpgradeRequest\"\x16\n\x14ResumeUpgradeRequest\"\x17\n\x15ListMigrationsRequest\"o\n\x13ListMigrationsReply\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x16\n\x0e\x61\x63tive_version\x18\x02 \x01(\r\x12/\n\nmigrations\x18\x03 \x03(\x0b\x32\x1b.dwd.admin.v1.MigrationInfo\"\x94\x02\n\rMigrationInfo\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0e\n\x06scopes\x18\x04 \x03(\t\x12\x0f\n\x07version\x18\x05 \x01(\r\x12\x10\n\x08\x63hecksum\x18\x06 \x01(\t\x12\x14\n\x0cirreversible\x18\x07 \x01(\t\x12\r\n\x05state\x18\x08 \x01(\t\x12\x0e\n\x06groups\x18\t \x01(\r\x12\x13\n\x0bgroups_done\x18\n \x01(\r\x12\x11\n\trows_done\x18\x0b \x01(\x04\x12\x11\n\trows_left\x18\x0c \x01(\x04\x12\n\n\x02\x62y\x18\r \x01(\t\x12\x17\n\x0fstarted_unix_ms\x18\x0e \x01(\x03\x12\x0f\n\x07seconds\x18\x0f \x01(\x01\"\x1b\n\x19RehearseMigrationsRequest\"n\n\x12MigrationRehearsal\x12\x0e\n\x06groups\x18\x01 \x01(\r\x12\x0c\n\x04rows\x18\x02 \x01(\x04\x12\x0f\n\x07seconds\x18\x03 \x01(\x01\x12\x19\n\x11\x65stimated_seconds\x18\x04 \x01(\x01\x12\x0e\n\x06\x66\x61ults\x18\x05 \x03(\t2\xb1\x06\n\x08Upgrades\x12u\n\x0c\x43heckUpgrade\x12!.dwd.admin.v1.CheckUpgradeRequest\x1a\x1f.dwd.admin.v1.CheckUpgradeReply\"!\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/upgrades:check:\x01*\x12\x65\n\x0bShowUpgrade\x12 .dwd.admin.v1.ShowUpgradeRequest\x1a\x1b.dwd.admin.v1.UpgradeStatus\"\x17\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/upgrade\x12l\n\x0cListUpgrades\x12!.dwd.admin.v1.ListUpgradesRequest\x1a\x1f.dwd.admin.v1.ListUpgradesReply\"\x18\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/upgrades\x12j\n\x0cPauseUpgrade\x12!.dwd.admin.v1.PauseUpgradeRequest\x1a\x15.dwd.admin.v1.JobInfo\" \x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/upgrade:pause:\x01*\x12m\n\rResumeUpgrade\x12\".dwd.admin.v1.ResumeUpgradeRequest\x1a\x15.dwd.admin.v1.JobInfo\"!\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/upgrade:resume:\x01*\x12t\n\x0eListMigrations\x12#.dwd.admin.v1.ListMigrationsRequest\x1a!.dwd.admin.v1.ListMigrationsReply\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/migrations\x12\x87\x01\n\x12RehearseMigrations\x12\'.dwd.admin.v1.RehearseMigrationsRequest\x1a .dwd.admin.v1.MigrationRehearsal\"&\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/migrations:rehearse:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/upgrades.proto\x12\x0c\x64wd.admin.v1\x1a\x17\x64wd/admin/v1/jobs.proto\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\x8c\x01\n\x13\x43heckUpgradeRequest\x12\x43\n\targuments\x18\x01 \x03(\x0b\x32\x30.dwd.admin.v1.CheckUpgradeRequest.ArgumentsEntry\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"?\n\x11\x43heckUpgradeReply\x12*\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.UpgradeCheck\"[\n\x0cUpgradeCheck\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05\x66ound\x18\x03 \x01(\t\x12\x0c\n\x04hint\x18\x04 \x01(\t\x12\x10\n\x08waivable\x18\x05 \x01(\x08\"$\n\x12ShowUpgradeRequest\x12\x0e\n\x06number\x18\x01 \x01(\r\"\xa4\x02\n\rUpgradeStatus\x12\x0f\n\x07summary\x18\x01 \x01(\t\x12\x16\n\x0eneeds_operator\x18\x02 \x01(\x08\x12\x0c\n\x04next\x18\x03 \x01(\t\x12\x10\n\x08way_back\x18\x04 \x01(\t\x12\x11\n\tfinalized\x18\x05 \x01(\t\x12*\n\x07upgrade\x18\x06 \x01(\x0b\x32\x19.dwd.admin.v1.UpgradeInfo\x12\"\n\x03job\x18\x07 \x01(\x0b\x32\x15.dwd.admin.v1.JobInfo\x12(\n\x05nodes\x18\x08 \x03(\x0b\x32\x19.dwd.admin.v1.UpgradeNode\x12.\n\x08passages\x18\t \x03(\x0b\x32\x1c.dwd.admin.v1.UpgradePassage\x12\r\n\x05stale\x18\n \x01(\x08\"\xff\x01\n\x0bUpgradeInfo\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0e\n\x06source\x18\x02 \x01(\t\x12\x0e\n\x06target\x18\x03 \x01(\t\x12\r\n\x05phase\x18\x04 \x01(\t\x12\x0e\n\x06method\x18\x05 \x01(\t\x12\x0e\n\x06\x63\x61nary\x18\x06 \x01(\t\x12\x0e\n\x06soaked\x18\x07 \x01(\t\x12\x0e\n\x06reason\x18\x08 \x01(\t\x12\x0e\n\x06waived\x18\t \x03(\t\x12\x0b\n\x03job\x18\n \x01(\t\x12\n\n\x02\x62y\x18\x0b \x01(\t\x12\x17\n\x0fstarted_unix_ms\x18\x0c \x01(\x03\x12\x15\n\rphase_unix_ms\x18\r \x01(\x03\x12\x18\n\x10\x66inalize_unix_ms\x18\x0e \x01(\x03\"I\n\x0bUpgradeNode\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0c\n\x04zone\x18\x02 \x01(\t\x12\r\n\x05state\x18\x03 \x01(\t\x12\x0f\n\x07release\x18\x04 \x01(\t\"\xe4\x01\n\x0eUpgradePassage\x12\x11\n\tnode_name\x18\x01 \x01(\t\x12\x0f\n\x07release\x18\x02 \x01(\t\x12\x0c\n\x04\x62\x61\x63k\x18\x03 \x01(\x08\x12\r\n\x05stage\x18\x04 \x01(\t\x12\x15\n\rbegan_unix_ms\x18\x05 \x01(\x03\x12:\n\x07seconds\x18\x06 \x03(\x0b\x32).dwd.admin.v1.UpgradePassage.SecondsEntry\x12\x0e\n\x06reason\x18\x07 \x01(\t\x1a.\n\x0cSecondsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x01:\x02\x38\x01\"\x15\n\x13ListUpgradesRequest\"@\n\x11ListUpgradesReply\x12+\n\x08upgrades\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.UpgradeInfo\"\x15\n\x13PauseUpgradeRequest\"\x16\n\x14ResumeUpgradeRequest\"\x17\n\x15ListMigrationsRequest\"o\n\x13ListMigrationsReply\x12\x0f\n\x07release\x18\x01 \x01(\t\x12\x16\n\x0e\x61\x63tive_version\x18\x02 \x01(\r\x12/\n\nmigrations\x18\x03 \x03(\x0b\x32\x1b.dwd.admin.v1.MigrationInfo\"\x94\x02\n\rMigrationInfo\x12\x0e\n\x06number\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04kind\x18\x03 \x01(\t\x12\x0e\n\x06scopes\x18\x04 \x03(\t\x12\x0f\n\x07version\x18\x05 \x01(\r\x12\x10\n\x08\x63hecksum\x18\x06 \x01(\t\x12\x14\n\x0cirreversible\x18\x07 \x01(\t\x12\r\n\x05state\x18\x08 \x01(\t\x12\x0e\n\x06groups\x18\t \x01(\r\x12\x13\n\x0bgroups_done\x18\n \x01(\r\x12\x11\n\trows_done\x18\x0b \x01(\x04\x12\x11\n\trows_left\x18\x0c \x01(\x04\x12\n\n\x02\x62y\x18\r \x01(\t\x12\x17\n\x0fstarted_unix_ms\x18\x0e \x01(\x03\x12\x0f\n\x07seconds\x18\x0f \x01(\x01\"\x1b\n\x19RehearseMigrationsRequest\"n\n\x12MigrationRehearsal\x12\x0e\n\x06groups\x18\x01 \x01(\r\x12\x0c\n\x04rows\x18\x02 \x01(\x04\x12\x0f\n\x07seconds\x18\x03 \x01(\x01\x12\x19\n\x11\x65stimated_seconds\x18\x04 \x01(\x01\x12\x0e\n\x06\x66\x61ults\x18\x05 \x03(\t2\xf2\x06\n\x08Upgrades\x12\x7f\n\x0c\x43heckUpgrade\x12!.dwd.admin.v1.CheckUpgradeRequest\x1a\x1f.dwd.admin.v1.CheckUpgradeReply\"+\x8a\xb5\x18\x06\n\x02\x02\x03(\x07\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/upgrades:check:\x01*\x12n\n\x0bShowUpgrade\x12 .dwd.admin.v1.ShowUpgradeRequest\x1a\x1b.dwd.admin.v1.UpgradeStatus\" \x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x11\x12\x0f/api/v1/upgrade\x12u\n\x0cListUpgrades\x12!.dwd.admin.v1.ListUpgradesRequest\x1a\x1f.dwd.admin.v1.ListUpgradesReply\"!\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x12\x12\x10/api/v1/upgrades\x12t\n\x0cPauseUpgrade\x12!.dwd.admin.v1.PauseUpgradeRequest\x1a\x15.dwd.admin.v1.JobInfo\"*\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1a\"\x15/api/v1/upgrade:pause:\x01*\x12w\n\rResumeUpgrade\x12\".dwd.admin.v1.ResumeUpgradeRequest\x1a\x15.dwd.admin.v1.JobInfo\"+\x8a\xb5\x18\x06\n\x02\x02\x03\x30\x01\x82\xd3\xe4\x93\x02\x1b\"\x16/api/v1/upgrade:resume:\x01*\x12{\n\x0eListMigrations\x12#.dwd.admin.v1.ListMigrationsRequest\x1a!.dwd.admin.v1.ListMigrationsReply\"!\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/migrations\x12\x91\x01\n\x12RehearseMigrations\x12\'.dwd.admin.v1.RehearseMigrationsRequest\x1a .dwd.admin.v1.MigrationRehearsal\"0\x8a\xb5\x18\x06\n\x02\x02\x03(\x07\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/migrations:rehearse:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -38,57 +39,57 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_UPGRADEPASSAGE_SECONDSENTRY']._loaded_options = None
   _globals['_UPGRADEPASSAGE_SECONDSENTRY']._serialized_options = b'8\001'
   _globals['_UPGRADES'].methods_by_name['CheckUpgrade']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['CheckUpgrade']._serialized_options = b'\202\323\344\223\002\033\"\026/api/v1/upgrades:check:\001*'
+  _globals['_UPGRADES'].methods_by_name['CheckUpgrade']._serialized_options = b'\212\265\030\006\n\002\002\003(\007\202\323\344\223\002\033\"\026/api/v1/upgrades:check:\001*'
   _globals['_UPGRADES'].methods_by_name['ShowUpgrade']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['ShowUpgrade']._serialized_options = b'\202\323\344\223\002\021\022\017/api/v1/upgrade'
+  _globals['_UPGRADES'].methods_by_name['ShowUpgrade']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\021\022\017/api/v1/upgrade'
   _globals['_UPGRADES'].methods_by_name['ListUpgrades']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['ListUpgrades']._serialized_options = b'\202\323\344\223\002\022\022\020/api/v1/upgrades'
+  _globals['_UPGRADES'].methods_by_name['ListUpgrades']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\022\022\020/api/v1/upgrades'
   _globals['_UPGRADES'].methods_by_name['PauseUpgrade']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['PauseUpgrade']._serialized_options = b'\202\323\344\223\002\032\"\025/api/v1/upgrade:pause:\001*'
+  _globals['_UPGRADES'].methods_by_name['PauseUpgrade']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\032\"\025/api/v1/upgrade:pause:\001*'
   _globals['_UPGRADES'].methods_by_name['ResumeUpgrade']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['ResumeUpgrade']._serialized_options = b'\202\323\344\223\002\033\"\026/api/v1/upgrade:resume:\001*'
+  _globals['_UPGRADES'].methods_by_name['ResumeUpgrade']._serialized_options = b'\212\265\030\006\n\002\002\0030\001\202\323\344\223\002\033\"\026/api/v1/upgrade:resume:\001*'
   _globals['_UPGRADES'].methods_by_name['ListMigrations']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['ListMigrations']._serialized_options = b'\202\323\344\223\002\024\022\022/api/v1/migrations'
+  _globals['_UPGRADES'].methods_by_name['ListMigrations']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\024\022\022/api/v1/migrations'
   _globals['_UPGRADES'].methods_by_name['RehearseMigrations']._loaded_options = None
-  _globals['_UPGRADES'].methods_by_name['RehearseMigrations']._serialized_options = b'\202\323\344\223\002 \"\033/api/v1/migrations:rehearse:\001*'
-  _globals['_CHECKUPGRADEREQUEST']._serialized_start=101
-  _globals['_CHECKUPGRADEREQUEST']._serialized_end=241
-  _globals['_CHECKUPGRADEREQUEST_ARGUMENTSENTRY']._serialized_start=193
-  _globals['_CHECKUPGRADEREQUEST_ARGUMENTSENTRY']._serialized_end=241
-  _globals['_CHECKUPGRADEREPLY']._serialized_start=243
-  _globals['_CHECKUPGRADEREPLY']._serialized_end=306
-  _globals['_UPGRADECHECK']._serialized_start=308
-  _globals['_UPGRADECHECK']._serialized_end=399
-  _globals['_SHOWUPGRADEREQUEST']._serialized_start=401
-  _globals['_SHOWUPGRADEREQUEST']._serialized_end=437
-  _globals['_UPGRADESTATUS']._serialized_start=440
-  _globals['_UPGRADESTATUS']._serialized_end=732
-  _globals['_UPGRADEINFO']._serialized_start=735
-  _globals['_UPGRADEINFO']._serialized_end=990
-  _globals['_UPGRADENODE']._serialized_start=992
-  _globals['_UPGRADENODE']._serialized_end=1065
-  _globals['_UPGRADEPASSAGE']._serialized_start=1068
-  _globals['_UPGRADEPASSAGE']._serialized_end=1296
-  _globals['_UPGRADEPASSAGE_SECONDSENTRY']._serialized_start=1250
-  _globals['_UPGRADEPASSAGE_SECONDSENTRY']._serialized_end=1296
-  _globals['_LISTUPGRADESREQUEST']._serialized_start=1298
-  _globals['_LISTUPGRADESREQUEST']._serialized_end=1319
-  _globals['_LISTUPGRADESREPLY']._serialized_start=1321
-  _globals['_LISTUPGRADESREPLY']._serialized_end=1385
-  _globals['_PAUSEUPGRADEREQUEST']._serialized_start=1387
-  _globals['_PAUSEUPGRADEREQUEST']._serialized_end=1408
-  _globals['_RESUMEUPGRADEREQUEST']._serialized_start=1410
-  _globals['_RESUMEUPGRADEREQUEST']._serialized_end=1432
-  _globals['_LISTMIGRATIONSREQUEST']._serialized_start=1434
-  _globals['_LISTMIGRATIONSREQUEST']._serialized_end=1457
-  _globals['_LISTMIGRATIONSREPLY']._serialized_start=1459
-  _globals['_LISTMIGRATIONSREPLY']._serialized_end=1570
-  _globals['_MIGRATIONINFO']._serialized_start=1573
-  _globals['_MIGRATIONINFO']._serialized_end=1849
-  _globals['_REHEARSEMIGRATIONSREQUEST']._serialized_start=1851
-  _globals['_REHEARSEMIGRATIONSREQUEST']._serialized_end=1878
-  _globals['_MIGRATIONREHEARSAL']._serialized_start=1880
-  _globals['_MIGRATIONREHEARSAL']._serialized_end=1990
-  _globals['_UPGRADES']._serialized_start=1993
-  _globals['_UPGRADES']._serialized_end=2810
+  _globals['_UPGRADES'].methods_by_name['RehearseMigrations']._serialized_options = b'\212\265\030\006\n\002\002\003(\007\202\323\344\223\002 \"\033/api/v1/migrations:rehearse:\001*'
+  _globals['_CHECKUPGRADEREQUEST']._serialized_start=129
+  _globals['_CHECKUPGRADEREQUEST']._serialized_end=269
+  _globals['_CHECKUPGRADEREQUEST_ARGUMENTSENTRY']._serialized_start=221
+  _globals['_CHECKUPGRADEREQUEST_ARGUMENTSENTRY']._serialized_end=269
+  _globals['_CHECKUPGRADEREPLY']._serialized_start=271
+  _globals['_CHECKUPGRADEREPLY']._serialized_end=334
+  _globals['_UPGRADECHECK']._serialized_start=336
+  _globals['_UPGRADECHECK']._serialized_end=427
+  _globals['_SHOWUPGRADEREQUEST']._serialized_start=429
+  _globals['_SHOWUPGRADEREQUEST']._serialized_end=465
+  _globals['_UPGRADESTATUS']._serialized_start=468
+  _globals['_UPGRADESTATUS']._serialized_end=760
+  _globals['_UPGRADEINFO']._serialized_start=763
+  _globals['_UPGRADEINFO']._serialized_end=1018
+  _globals['_UPGRADENODE']._serialized_start=1020
+  _globals['_UPGRADENODE']._serialized_end=1093
+  _globals['_UPGRADEPASSAGE']._serialized_start=1096
+  _globals['_UPGRADEPASSAGE']._serialized_end=1324
+  _globals['_UPGRADEPASSAGE_SECONDSENTRY']._serialized_start=1278
+  _globals['_UPGRADEPASSAGE_SECONDSENTRY']._serialized_end=1324
+  _globals['_LISTUPGRADESREQUEST']._serialized_start=1326
+  _globals['_LISTUPGRADESREQUEST']._serialized_end=1347
+  _globals['_LISTUPGRADESREPLY']._serialized_start=1349
+  _globals['_LISTUPGRADESREPLY']._serialized_end=1413
+  _globals['_PAUSEUPGRADEREQUEST']._serialized_start=1415
+  _globals['_PAUSEUPGRADEREQUEST']._serialized_end=1436
+  _globals['_RESUMEUPGRADEREQUEST']._serialized_start=1438
+  _globals['_RESUMEUPGRADEREQUEST']._serialized_end=1460
+  _globals['_LISTMIGRATIONSREQUEST']._serialized_start=1462
+  _globals['_LISTMIGRATIONSREQUEST']._serialized_end=1485
+  _globals['_LISTMIGRATIONSREPLY']._serialized_start=1487
+  _globals['_LISTMIGRATIONSREPLY']._serialized_end=1598
+  _globals['_MIGRATIONINFO']._serialized_start=1601
+  _globals['_MIGRATIONINFO']._serialized_end=1877
+  _globals['_REHEARSEMIGRATIONSREQUEST']._serialized_start=1879
+  _globals['_REHEARSEMIGRATIONSREQUEST']._serialized_end=1906
+  _globals['_MIGRATIONREHEARSAL']._serialized_start=1908
+  _globals['_MIGRATIONREHEARSAL']._serialized_end=2018
+  _globals['_UPGRADES']._serialized_start=2021
+  _globals['_UPGRADES']._serialized_end=2903
 # @@protoc_insertion_point(module_scope)

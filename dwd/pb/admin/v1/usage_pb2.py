@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/usage.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"7\n\x16ListBucketUsageRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"G\n\x16ListFolderUsageRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\"J\n\tUsagePage\x12)\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.SpaceUsage\x12\x12\n\nnext_after\x18\x02 \x01(\t\"\xf5\x01\n\nSpaceUsage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07objects\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x12\n\nnoncurrent\x18\x04 \x01(\x04\x12\x18\n\x10noncurrent_bytes\x18\x05 \x01(\x04\x12\x0f\n\x07markers\x18\x06 \x01(\x04\x12\x0f\n\x07\x64\x65leted\x18\x07 \x01(\x04\x12\x15\n\rdeleted_bytes\x18\x08 \x01(\x04\x12\x0f\n\x07uploads\x18\t \x01(\x04\x12\x14\n\x0cupload_bytes\x18\n \x01(\x04\x12\x12\n\ndisk_bytes\x18\x0b \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x0c \x01(\x03\x32\xe6\x01\n\tDiskUsage\x12g\n\x0fListBucketUsage\x12$.dwd.admin.v1.ListBucketUsageRequest\x1a\x17.dwd.admin.v1.UsagePage\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/usage\x12p\n\x0fListFolderUsage\x12$.dwd.admin.v1.ListFolderUsageRequest\x1a\x17.dwd.admin.v1.UsagePage\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/usage/{bucket}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/usage.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"7\n\x16ListBucketUsageRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x02 \x01(\t\"G\n\x16ListFolderUsageRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x03 \x01(\t\"J\n\tUsagePage\x12)\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x18.dwd.admin.v1.SpaceUsage\x12\x12\n\nnext_after\x18\x02 \x01(\t\"\xf5\x01\n\nSpaceUsage\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07objects\x18\x02 \x01(\x04\x12\r\n\x05\x62ytes\x18\x03 \x01(\x04\x12\x12\n\nnoncurrent\x18\x04 \x01(\x04\x12\x18\n\x10noncurrent_bytes\x18\x05 \x01(\x04\x12\x0f\n\x07markers\x18\x06 \x01(\x04\x12\x0f\n\x07\x64\x65leted\x18\x07 \x01(\x04\x12\x15\n\rdeleted_bytes\x18\x08 \x01(\x04\x12\x0f\n\x07uploads\x18\t \x01(\x04\x12\x14\n\x0cupload_bytes\x18\n \x01(\x04\x12\x12\n\ndisk_bytes\x18\x0b \x01(\x04\x12\x17\n\x0f\x63reated_unix_ms\x18\x0c \x01(\x03\x32\xf6\x01\n\tDiskUsage\x12n\n\x0fListBucketUsage\x12$.dwd.admin.v1.ListBucketUsageRequest\x1a\x17.dwd.admin.v1.UsagePage\"\x1c\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/usage\x12y\n\x0fListFolderUsage\x12$.dwd.admin.v1.ListFolderUsageRequest\x1a\x17.dwd.admin.v1.UsagePage\"\'\x8a\xb5\x18\x05\n\x01\x01(\x02\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/usage/{bucket}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,17 +34,17 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.usage_pb2', _g
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_DISKUSAGE'].methods_by_name['ListBucketUsage']._loaded_options = None
-  _globals['_DISKUSAGE'].methods_by_name['ListBucketUsage']._serialized_options = b'\202\323\344\223\002\017\022\r/api/v1/usage'
+  _globals['_DISKUSAGE'].methods_by_name['ListBucketUsage']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\017\022\r/api/v1/usage'
   _globals['_DISKUSAGE'].methods_by_name['ListFolderUsage']._loaded_options = None
-  _globals['_DISKUSAGE'].methods_by_name['ListFolderUsage']._serialized_options = b'\202\323\344\223\002\030\022\026/api/v1/usage/{bucket}'
-  _globals['_LISTBUCKETUSAGEREQUEST']._serialized_start=72
-  _globals['_LISTBUCKETUSAGEREQUEST']._serialized_end=127
-  _globals['_LISTFOLDERUSAGEREQUEST']._serialized_start=129
-  _globals['_LISTFOLDERUSAGEREQUEST']._serialized_end=200
-  _globals['_USAGEPAGE']._serialized_start=202
-  _globals['_USAGEPAGE']._serialized_end=276
-  _globals['_SPACEUSAGE']._serialized_start=279
-  _globals['_SPACEUSAGE']._serialized_end=524
-  _globals['_DISKUSAGE']._serialized_start=527
-  _globals['_DISKUSAGE']._serialized_end=757
+  _globals['_DISKUSAGE'].methods_by_name['ListFolderUsage']._serialized_options = b'\212\265\030\005\n\001\001(\002\202\323\344\223\002\030\022\026/api/v1/usage/{bucket}'
+  _globals['_LISTBUCKETUSAGEREQUEST']._serialized_start=100
+  _globals['_LISTBUCKETUSAGEREQUEST']._serialized_end=155
+  _globals['_LISTFOLDERUSAGEREQUEST']._serialized_start=157
+  _globals['_LISTFOLDERUSAGEREQUEST']._serialized_end=228
+  _globals['_USAGEPAGE']._serialized_start=230
+  _globals['_USAGEPAGE']._serialized_end=304
+  _globals['_SPACEUSAGE']._serialized_start=307
+  _globals['_SPACEUSAGE']._serialized_end=552
+  _globals['_DISKUSAGE']._serialized_start=555
+  _globals['_DISKUSAGE']._serialized_end=801
 # @@protoc_insertion_point(module_scope)

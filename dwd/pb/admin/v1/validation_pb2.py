@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/validation.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"!\n\x11ListFieldsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x0fListFieldsReply\x12#\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Field\"L\n\x05\x46ield\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12&\n\x05rules\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.FieldRule\"*\n\tFieldRule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\t\"/\n\x10TestFieldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"c\n\x07Verdict\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\'\n\x06\x62roken\x18\x02 \x01(\x0b\x32\x17.dwd.admin.v1.FieldRule\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"_\n\x0b\x42ucketRules\x12\x10\n\x08max_size\x18\x01 \x01(\x04\x12\r\n\x05types\x18\x02 \x03(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x12\n\nplain_keys\x18\x04 \x01(\x08\x12\x0e\n\x06schema\x18\x05 \x01(\t\"\'\n\x15GetBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"`\n\x15SetBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12(\n\x05rules\x18\x02 \x01(\x0b\x32\x19.dwd.admin.v1.BucketRules\x12\r\n\x05unset\x18\x03 \x03(\t\"g\n\x16TestBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x03 \x01(\t\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0c\n\x04head\x18\x05 \x01(\x0c\x32\xd4\x04\n\nValidation\x12\x64\n\nListFields\x12\x1f.dwd.admin.v1.ListFieldsRequest\x1a\x1d.dwd.admin.v1.ListFieldsReply\"\x16\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/fields\x12i\n\tTestField\x12\x1e.dwd.admin.v1.TestFieldRequest\x1a\x15.dwd.admin.v1.Verdict\"%\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/fields/{name}:test:\x01*\x12x\n\x0eGetBucketRules\x12#.dwd.admin.v1.GetBucketRulesRequest\x1a\x19.dwd.admin.v1.BucketRules\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/buckets/{bucket}/rules\x12{\n\x0eSetBucketRules\x12#.dwd.admin.v1.SetBucketRulesRequest\x1a\x19.dwd.admin.v1.BucketRules\")\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{bucket}/rules:\x01*\x12~\n\x0fTestBucketRules\x12$.dwd.admin.v1.TestBucketRulesRequest\x1a\x15.dwd.admin.v1.Verdict\".\x82\xd3\xe4\x93\x02(\"#/api/v1/buckets/{bucket}/rules:test:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/validation.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"!\n\x11ListFieldsRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"6\n\x0fListFieldsReply\x12#\n\x06\x66ields\x18\x01 \x03(\x0b\x32\x13.dwd.admin.v1.Field\"L\n\x05\x46ield\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05\x61\x62out\x18\x02 \x01(\t\x12&\n\x05rules\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.FieldRule\"*\n\tFieldRule\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\t\"/\n\x10TestFieldRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\x0c\"c\n\x07Verdict\x12\x10\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x08\x12\'\n\x06\x62roken\x18\x02 \x01(\x0b\x32\x17.dwd.admin.v1.FieldRule\x12\x0c\n\x04\x63ode\x18\x03 \x01(\t\x12\x0f\n\x07message\x18\x04 \x01(\t\"_\n\x0b\x42ucketRules\x12\x10\n\x08max_size\x18\x01 \x01(\x04\x12\r\n\x05types\x18\x02 \x03(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\x12\x12\n\nplain_keys\x18\x04 \x01(\x08\x12\x0e\n\x06schema\x18\x05 \x01(\t\"\'\n\x15GetBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"`\n\x15SetBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12(\n\x05rules\x18\x02 \x01(\x0b\x32\x19.dwd.admin.v1.BucketRules\x12\r\n\x05unset\x18\x03 \x03(\t\"g\n\x16TestBucketRulesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x14\n\x0c\x63ontent_type\x18\x03 \x01(\t\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x0c\n\x04head\x18\x05 \x01(\x0c\x32\x82\x05\n\nValidation\x12m\n\nListFields\x12\x1f.dwd.admin.v1.ListFieldsRequest\x1a\x1d.dwd.admin.v1.ListFieldsReply\"\x1f\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x10\x12\x0e/api/v1/fields\x12r\n\tTestField\x12\x1e.dwd.admin.v1.TestFieldRequest\x1a\x15.dwd.admin.v1.Verdict\".\x8a\xb5\x18\x05\n\x01\x01 \x01\x82\xd3\xe4\x93\x02\x1f\"\x1a/api/v1/fields/{name}:test:\x01*\x12\x7f\n\x0eGetBucketRules\x12#.dwd.admin.v1.GetBucketRulesRequest\x1a\x19.dwd.admin.v1.BucketRules\"-\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/buckets/{bucket}/rules\x12\x87\x01\n\x0eSetBucketRules\x12#.dwd.admin.v1.SetBucketRulesRequest\x1a\x19.dwd.admin.v1.BucketRules\"5\x8a\xb5\x18\x08\n\x02\x02\x03(\x06\x30\x01\x82\xd3\xe4\x93\x02#2\x1e/api/v1/buckets/{bucket}/rules:\x01*\x12\x85\x01\n\x0fTestBucketRules\x12$.dwd.admin.v1.TestBucketRulesRequest\x1a\x15.dwd.admin.v1.Verdict\"5\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02(\"#/api/v1/buckets/{bucket}/rules:test:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,35 +34,35 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.validation_pb2
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_VALIDATION'].methods_by_name['ListFields']._loaded_options = None
-  _globals['_VALIDATION'].methods_by_name['ListFields']._serialized_options = b'\202\323\344\223\002\020\022\016/api/v1/fields'
+  _globals['_VALIDATION'].methods_by_name['ListFields']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\020\022\016/api/v1/fields'
   _globals['_VALIDATION'].methods_by_name['TestField']._loaded_options = None
-  _globals['_VALIDATION'].methods_by_name['TestField']._serialized_options = b'\202\323\344\223\002\037\"\032/api/v1/fields/{name}:test:\001*'
+  _globals['_VALIDATION'].methods_by_name['TestField']._serialized_options = b'\212\265\030\005\n\001\001 \001\202\323\344\223\002\037\"\032/api/v1/fields/{name}:test:\001*'
   _globals['_VALIDATION'].methods_by_name['GetBucketRules']._loaded_options = None
-  _globals['_VALIDATION'].methods_by_name['GetBucketRules']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/buckets/{bucket}/rules'
+  _globals['_VALIDATION'].methods_by_name['GetBucketRules']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002 \022\036/api/v1/buckets/{bucket}/rules'
   _globals['_VALIDATION'].methods_by_name['SetBucketRules']._loaded_options = None
-  _globals['_VALIDATION'].methods_by_name['SetBucketRules']._serialized_options = b'\202\323\344\223\002#2\036/api/v1/buckets/{bucket}/rules:\001*'
+  _globals['_VALIDATION'].methods_by_name['SetBucketRules']._serialized_options = b'\212\265\030\010\n\002\002\003(\0060\001\202\323\344\223\002#2\036/api/v1/buckets/{bucket}/rules:\001*'
   _globals['_VALIDATION'].methods_by_name['TestBucketRules']._loaded_options = None
-  _globals['_VALIDATION'].methods_by_name['TestBucketRules']._serialized_options = b'\202\323\344\223\002(\"#/api/v1/buckets/{bucket}/rules:test:\001*'
-  _globals['_LISTFIELDSREQUEST']._serialized_start=77
-  _globals['_LISTFIELDSREQUEST']._serialized_end=110
-  _globals['_LISTFIELDSREPLY']._serialized_start=112
-  _globals['_LISTFIELDSREPLY']._serialized_end=166
-  _globals['_FIELD']._serialized_start=168
-  _globals['_FIELD']._serialized_end=244
-  _globals['_FIELDRULE']._serialized_start=246
-  _globals['_FIELDRULE']._serialized_end=288
-  _globals['_TESTFIELDREQUEST']._serialized_start=290
-  _globals['_TESTFIELDREQUEST']._serialized_end=337
-  _globals['_VERDICT']._serialized_start=339
-  _globals['_VERDICT']._serialized_end=438
-  _globals['_BUCKETRULES']._serialized_start=440
-  _globals['_BUCKETRULES']._serialized_end=535
-  _globals['_GETBUCKETRULESREQUEST']._serialized_start=537
-  _globals['_GETBUCKETRULESREQUEST']._serialized_end=576
-  _globals['_SETBUCKETRULESREQUEST']._serialized_start=578
-  _globals['_SETBUCKETRULESREQUEST']._serialized_end=674
-  _globals['_TESTBUCKETRULESREQUEST']._serialized_start=676
-  _globals['_TESTBUCKETRULESREQUEST']._serialized_end=779
-  _globals['_VALIDATION']._serialized_start=782
-  _globals['_VALIDATION']._serialized_end=1378
+  _globals['_VALIDATION'].methods_by_name['TestBucketRules']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002(\"#/api/v1/buckets/{bucket}/rules:test:\001*'
+  _globals['_LISTFIELDSREQUEST']._serialized_start=105
+  _globals['_LISTFIELDSREQUEST']._serialized_end=138
+  _globals['_LISTFIELDSREPLY']._serialized_start=140
+  _globals['_LISTFIELDSREPLY']._serialized_end=194
+  _globals['_FIELD']._serialized_start=196
+  _globals['_FIELD']._serialized_end=272
+  _globals['_FIELDRULE']._serialized_start=274
+  _globals['_FIELDRULE']._serialized_end=316
+  _globals['_TESTFIELDREQUEST']._serialized_start=318
+  _globals['_TESTFIELDREQUEST']._serialized_end=365
+  _globals['_VERDICT']._serialized_start=367
+  _globals['_VERDICT']._serialized_end=466
+  _globals['_BUCKETRULES']._serialized_start=468
+  _globals['_BUCKETRULES']._serialized_end=563
+  _globals['_GETBUCKETRULESREQUEST']._serialized_start=565
+  _globals['_GETBUCKETRULESREQUEST']._serialized_end=604
+  _globals['_SETBUCKETRULESREQUEST']._serialized_start=606
+  _globals['_SETBUCKETRULESREQUEST']._serialized_end=702
+  _globals['_TESTBUCKETRULESREQUEST']._serialized_start=704
+  _globals['_TESTBUCKETRULESREQUEST']._serialized_end=807
+  _globals['_VALIDATION']._serialized_start=810
+  _globals['_VALIDATION']._serialized_end=1452
 # @@protoc_insertion_point(module_scope)

@@ -9,7 +9,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from dwd.api.admin.rpc.middleware.calls import effect_of
 from dwd.api.plugins import registry
-from dwd.api.plugins.access import ADMIN, PREFIX
+from dwd.api.plugins.access import ADMINS, PREFIX, Access
 from dwd.api.plugins.feature import Feature
 from dwd.api.plugins.registry import CATALOGUE, method_descriptor
 from dwd.base.regions import Region
@@ -41,8 +41,9 @@ def test_every_change_is_classified() -> None:
     changes |= {setting.name for feature in features for setting in feature.settings}
     classified = [*threats.METHODS, *threats.JOBS, *threats.SETTINGS, *threats.OPERATING_SETTINGS, *HARMLESS]
     classified += threats.NODE_SAFEGUARDS
+    classified += [name for name in methods if registry.METHODS[PREFIX + name].is_harmless]
     classified += [name for feature in features for name in feature.removes_protection]
-    assert changes - set(classified) == set(), "add these to threats.py or declarations.py in dwd/features/approvals"
+    assert changes - set(classified) == set(), "give a method `approval` in its .proto, or see dwd/features/approvals"
     assert sorted(classified) == sorted(changes)
 
 
@@ -140,7 +141,7 @@ async def test_node_safeguard_waits_only_when_weakened(key, strong, weak) -> Non
 )
 async def test_method_of_an_added_feature_waits_only_if_it_says_so(monkeypatch, declared, treatment) -> None:
     monkeypatch.setitem(registry.REGISTERED, "added", Feature(name="added", removes_protection=declared))
-    monkeypatch.setitem(registry.METHODS, f"{PREFIX}Added/Wipe", ADMIN)
+    monkeypatch.setitem(registry.METHODS, f"{PREFIX}Added/Wipe", Access(roles=ADMINS))
     request = Request(door=Interface.GRPC, action="Added/Wipe", message=BackupSettings(repo="hush"))
     threat = await threats.assess(None, request, None)
     assert (threat and threat.treatment) is treatment
