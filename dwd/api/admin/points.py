@@ -12,8 +12,8 @@ from dwd.api.plugins.feature import ExtensionPoint
 
 if TYPE_CHECKING:
     from dwd.api.admin.context import AdminContext
+    from dwd.api.admin.snapshot import ClusterSnapshot
     from dwd.api.admin.why.explanation import Explanation, Reason
-    from dwd.api.admin.why.snapshot import ClusterSnapshot
     from dwd.base.settings.proposal import Proposal
     from dwd.meta.core.control.iam.entities import Attributes
     from dwd.meta.core.control.rows import Role

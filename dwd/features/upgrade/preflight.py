@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Protocol
 
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.releases import Release, series_for_active_version
@@ -27,7 +28,7 @@ from dwd.features.diagnosis.core.machine import Disk
 from dwd.features.slo.reader import SloReader
 from dwd.features.upgrade.core import preflight
 from dwd.features.upgrade.core import preflight as checks
-from dwd.features.upgrade.core.preflight import Check, Credential, Daemon, NodeInspection
+from dwd.features.upgrade.core.preflight import Check, NodeInspection
 from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpec
 from dwd.features.upgrade.ports import Switcher
 from dwd.features.upgrade.slots.examiner import EXAMINE_SECONDS
@@ -58,7 +59,7 @@ RELEASE_SECONDS.
 class Vitals(Protocol):
     """Queries the daemons' status and disks. Every call has a deadline, and raises DwError."""
 
-    async def status(self) -> tuple[list[Daemon], list[Credential]]: ...
+    async def status(self) -> ClusterSnapshot: ...
 
     async def disks(self, node: NodeId) -> tuple[Disk, ...]: ...
 
@@ -95,17 +96,17 @@ class Preflight:
         }
         return tuple(results[check] for check in Check)
 
-    async def _read_status(self) -> tuple[list[Daemon], list[Credential]]:
+    async def _read_status(self) -> ClusterSnapshot:
         """Reads the daemons' status. Retries once if a node is silent, since a busy node can miss a short deadline."""
-        daemons, credentials = await self._vitals.status()
-        if all(daemon.up for daemon in daemons):
-            return daemons, credentials
+        status = await self._vitals.status()
+        if all(node.up for node in status.nodes):
+            return status
         await asyncio.sleep(AGAIN_SECONDS)
         return await self._vitals.status()
 
     async def _check_daemons(self) -> list[PreflightResult]:
-        daemons, credentials = await self._read_status()
-        return [checks.check_nodes(daemons), checks.check_certificates(credentials)]
+        status = await self._read_status()
+        return [checks.check_nodes(status.nodes), checks.check_certificates(status.certificates, status.now_ms)]
 
     async def _check_survival(self) -> list[PreflightResult]:
         assessor, aside = Assessor(self._survey), self._survey.aside
@@ -140,11 +141,11 @@ class Preflight:
     async def _check_release(
         self, target: Release, rows: Sequence[NodeRow], switcher: Switcher, *, fetches: bool
     ) -> list[PreflightResult]:
-        daemons, _ = await self._read_status()
+        status = await self._read_status()
         sites = await inspect_nodes(rows, target, switcher, fetches=fetches)
         return [
             preflight.check_versions(
-                target, daemons, series_for_active_version(self._meta.version(CONTROL_GROUP)), sites
+                target, status.nodes, series_for_active_version(self._meta.version(CONTROL_GROUP)), sites
             ),
             preflight.check_installed(target, sites),
             preflight.check_configuration(target, sites),

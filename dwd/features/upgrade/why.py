@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.features.context import FeatureContext
 from dwd.features.upgrade.core.status import Waits, find_upgrade_job

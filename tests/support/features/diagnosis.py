@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from dwd.api.admin.snapshot import Certificate, GroupSnapshot, NodeSnapshot
 from dwd.base.machine import Listener
 from dwd.base.units import DAY_MS, GIB, MIB
 from dwd.cluster.survival.core.verdict import Outcome
@@ -13,14 +14,11 @@ from dwd.features.backup.doctor import Backup
 from dwd.features.diagnosis.core.check import advice
 from dwd.features.diagnosis.core.facts import (
     Bucket,
-    Certificate,
     ClosedPort,
     Device,
     Facts,
-    Group,
     Job,
     MissedGoal,
-    Node,
     SingleLoss,
     Worker,
 )
@@ -40,8 +38,10 @@ PROCESS = Process(descriptors_limit=65_536, descriptors_open=99, memory_limit=8 
 SOUND = Facts(
     now_ms=NOW,
     asked="n1",
-    nodes=tuple(Node(name=n, zone="abcab"[i], address=f"10.0.0.{i}:7400", version="1") for i, n in enumerate(NAMES)),
-    groups=(Group(group=0, voters=NAMES),),
+    nodes=tuple(
+        NodeSnapshot(name=n, zone="abcab"[i], address=f"10.0.0.{i}:7400", version="1") for i, n in enumerate(NAMES)
+    ),
+    groups=(GroupSnapshot(group=0, leader="n1", voters=NAMES),),
     objects=10,
     machines=tuple(
         Machine(
@@ -130,8 +130,8 @@ def listener(**changes: Any) -> Facts:
     return second("machines", listeners=(replace(one, **changes),))
 
 
-def voters(*names: str, **changes: Any) -> Facts:
-    return sound(groups=(Group(group=7, voters=names, **changes),))
+def voters(*names: str, leader: str = "n1") -> Facts:
+    return sound(groups=(GroupSnapshot(group=7, leader=leader, voters=names),))
 
 
 def zones(letters: str) -> Facts:
@@ -155,7 +155,7 @@ def on_loopback(facts: Facts) -> Facts:
     return replace(facts, machines=tuple(replace(one, loopback=True) for one in facts.machines))
 
 
-DOWN = second("nodes", up=False, version="")
+DOWN = second("nodes", state="down", version="")
 PORT = (ClosedPort(node="n2", listener="s3", address="10.0.0.1:7480", error="Connection refused"),)
 SOON = {"begins_unix_ms": NOW - 80 * DAY_MS, "ends_unix_ms": NOW + 10 * DAY_MS}
 NONE = (Bucket(name="logs", profile="none", survives_devices=0),)
@@ -171,7 +171,12 @@ MISSING_KEY = Finding(
 )
 LOSS = SingleLoss(level="node", domain="n2", outcome=Outcome.LOST, reason="group 1", command="dwctl what-if --node n2")
 FIRING = [
-    ("node-down", "advice", "the node is in maintenance", second("nodes", up=False, in_maintenance=True)),
+    (
+        "node-down",
+        "advice",
+        "the node is in maintenance",
+        second("nodes", state="down", maintenance_until_unix_ms=NOW + HOUR),
+    ),
     ("failed-over", "advice", "n2", second("nodes", failed_over=True)),
     ("unreadable-data", "critical", "too few fragments", sound(has_unreadable_blocks=True)),
     ("unknown-redundancy", "warning", "still being counted", sound(is_redundancy_unknown=True)),
@@ -209,12 +214,18 @@ FIRING = [
     ("settings-differ", "warning", "true on n2", second("machines", settings={"raft.lease_reads": "true"})),
     ("settings-drift", "warning", "overrides s3.domain", second("machines", drift=("s3.domain",))),
     ("debug-log", "advice", "n2", second("machines", settings={"telemetry.log_level": "debug"})),
-    ("no-leader", "critical", "5 of 5 voters are reachable", voters(*NAMES, has_leader=False)),
+    ("no-leader", "critical", "5 of 5 voters are reachable", voters(*NAMES, leader="")),
     (
         "split-votes",
         "warning",
         "n1 votes in 1 group; n2 votes in 1 group",
-        sound(nodes=SOUND.nodes[:2], groups=(Group(group=0, voters=("n1",)), Group(group=1, voters=("n2",)))),
+        sound(
+            nodes=SOUND.nodes[:2],
+            groups=(
+                GroupSnapshot(group=0, leader="n1", voters=("n1",)),
+                GroupSnapshot(group=1, leader="n1", voters=("n2",)),
+            ),
+        ),
     ),
     ("few-voters", "warning", "group 7: only 2 voters", voters("n1", "n2")),
     ("few-voters", "advice", "only 1 node", replace(voters("n1"), nodes=SOUND.nodes[:1])),

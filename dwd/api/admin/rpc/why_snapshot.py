@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc import healing, status
 from dwd.api.admin.rpc.cluster_settings.in_use import check_all_on_nodes
-from dwd.api.admin.why.snapshot import ClusterSnapshot, DeferredRepair, DeviceSnapshot, GroupSnapshot, NodeSnapshot
+from dwd.api.admin.rpc.snapshot import decode_snapshot
+from dwd.api.admin.snapshot import ClusterSnapshot, DeferredRepair
 from dwd.base.ids import NodeId, parse_hex_id
-from dwd.base.store_names import format_store_name
 from dwd.cluster.survival.core.dead import AUTOPILOT, dead_nodes
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
-from dwd.pb.admin.v1 import admin_pb2, heal_pb2, settings_pb2
+from dwd.pb.admin.v1 import heal_pb2, settings_pb2
 
 
 async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
@@ -24,7 +23,8 @@ async def take_snapshot(context: AdminContext) -> ClusterSnapshot:
     cluster, heal, settings = await asyncio.gather(
         status.cluster_status(context), healing.fetch_heal_status(context), check_all_on_nodes(context)
     )
-    snapshot = snapshot_of(cluster, heal, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    snapshot = decode_snapshot(cluster, lambda node: context.host.last_contact(NodeId(parse_hex_id(node))))
+    snapshot = add_deferred_repairs(snapshot, heal)
     return add_pending_changes(
         snapshot, settings, context.meta.view.topology(), context.jobs.live(), cluster.now_unix_ms
     )
@@ -55,78 +55,15 @@ def add_pending_changes(
     return replace(snapshot, nodes=tuple(nodes))
 
 
-def snapshot_of(
-    found: admin_pb2.ClusterStatusReply, heal: heal_pb2.HealStatusReply, silence: Callable[[str], float]
-) -> ClusterSnapshot:
-    """Converts status replies to a snapshot.
-
-    `silence` returns the seconds since the last contact with a node, or infinity if there was none.
-    """
-    names = {node.id: node.name or node.id for node in found.nodes}
-    now_ms, degraded = found.now_unix_ms, found.redundancy
-    return ClusterSnapshot(
-        name=format_store_name(found.cluster_name or found.cluster_id, found.region),
-        health=found.health,
-        nodes=tuple(_convert_node(node, silence(node.id), now_ms) for node in found.nodes),
-        devices=tuple(
-            DeviceSnapshot(
-                id=device.id,
-                node=device.node,
-                node_name=names.get(device.node, device.node),
-                state=device.state,
-                reason=device.reason,
-                full_seconds=_compute_age_seconds(device.full_since_unix_ms, now_ms)
-                if device.full_since_unix_ms
-                else None,
-            )
-            for device in found.devices
-        ),
-        groups=tuple(
-            GroupSnapshot(
-                group=group.group,
-                leader=names.get(group.leader, group.leader),
-                members=tuple((names.get(member.node, member.node), member.state) for member in group.members),
-                quarantined=group.quarantined,
-                alarm=group.alarm,
-                waits_for=group.waits_for,
-                next=group.next,
-            )
-            for group in found.groups
-        ),
-        parked=tuple(
-            DeferredRepair(
-                block=parked.block,
-                place=f"{parked.bucket}/{parked.key}",
-                reason=parked.reason,
-                tries=parked.tries,
-                again_seconds=parked.again_seconds,
-            )
-            for parked in heal.parked
-        ),
-        degraded=degraded.blocks_degraded if degraded.HasField("blocks_degraded") else None,
-        uncounted=bool(found.uncounted_shards) and not found.unknown_shards,
+def add_deferred_repairs(snapshot: ClusterSnapshot, heal: heal_pb2.HealStatusReply) -> ClusterSnapshot:
+    repairs = (
+        DeferredRepair(
+            block=parked.block,
+            place=f"{parked.bucket}/{parked.key}",
+            reason=parked.reason,
+            tries=parked.tries,
+            again_seconds=parked.again_seconds,
+        )
+        for parked in heal.parked
     )
-
-
-def _convert_node(node: admin_pb2.NodeInfo, silent: float, now_ms: int) -> NodeSnapshot:
-    return NodeSnapshot(
-        id=node.id,
-        name=node.name or node.id,
-        state=node.state,
-        address=node.grpc,
-        standing=node.standing or "active",
-        silent_seconds=None if math.isinf(silent) else silent,
-        clock_offset_seconds=node.clock_offset_seconds,
-        clock_off=node.clock_off,
-        full=node.full,
-        full_seconds=_compute_age_seconds(node.full_since_unix_ms, now_ms),
-        disk_slow=node.disk_slow,
-        maintenance_until_unix_ms=node.maintenance_until_unix_ms,
-        maintenance_reason=node.maintenance_reason,
-        failed_over=node.failed_over,
-        is_arbiter=node.arbiter,
-    )
-
-
-def _compute_age_seconds(unix_ms: int, now_ms: int) -> float:
-    return max(0.0, (now_ms - unix_ms) / 1000)
+    return replace(snapshot, parked=tuple(repairs))

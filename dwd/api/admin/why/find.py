@@ -14,9 +14,9 @@ from dataclasses import replace
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.events.reader import read_history
 from dwd.api.admin.points import CLUSTER_REASONS, EXPLAINERS
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why import device, group, job, lookup, node, shard
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, group_kind, parse_job_name

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from dwd.api.admin.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.base import subjects
 from dwd.base.ids import group_kind
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.step_titles import step_title

@@ -6,9 +6,9 @@ from collections import Counter
 from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why import block, group
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base import subjects
 from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.errors import DwError, NotFound

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from dwd.api.admin.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.api.admin.why import device
 from dwd.api.admin.why.explanation import RECOVER, Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.base import subjects
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_duration, format_time
@@ -33,7 +33,7 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
 
 
 def _explain_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
-    if node.state == "up":
+    if node.up:
         return
     last_contact = "" if node.silent_seconds is None else f"; last seen {format_duration(node.silent_seconds)} ago"
     check_hint = f"check that dwd is running on the node and is reachable at {node.address}"
@@ -100,10 +100,10 @@ def _explain_replicas(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator
 
 def _explain_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     devices = [entry for entry in snapshot.devices if entry.node == node.id]
-    if node.state == "up":
+    if node.up:
         for entry in devices:
             yield from device.list_wait_reasons(snapshot, entry)
-    may_be_arbiter = node.is_arbiter or (node.state != "up" and not devices)
+    may_be_arbiter = node.is_arbiter or (not node.up and not devices)
     if not may_be_arbiter and all(entry.state in GONE for entry in devices):
         why = (
             f"all its devices are {', '.join(sorted({entry.state for entry in devices}))}" if devices else "it has none"

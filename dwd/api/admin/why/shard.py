@@ -7,9 +7,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.api.admin.why import group, job
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.cluster.sharding.busy import jobs_by_shard

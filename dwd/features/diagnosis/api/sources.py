@@ -17,8 +17,10 @@ from weakref import WeakKeyDictionary
 from dwd.api.admin import profiles
 from dwd.api.admin.context import PEER_SECONDS
 from dwd.api.admin.rpc import devices as device_calls
+from dwd.api.admin.rpc.snapshot import decode_snapshot
 from dwd.api.admin.rpc.status import cluster_status
 from dwd.api.admin.rpc.workers import list_workers
+from dwd.api.admin.snapshot import Certificate
 from dwd.base.ids import hex_id, job_name, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import DAY_MS, join_first_few, natural_sort_key
@@ -32,14 +34,11 @@ from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.bundle_files import MACHINE, fetch_bundle_file
 from dwd.features.diagnosis.core.facts import (
     Bucket,
-    Certificate,
     ClosedPort,
     Device,
     Facts,
-    Group,
     Job,
     MissedGoal,
-    Node,
     SingleLoss,
     Source,
     Worker,
@@ -62,42 +61,14 @@ CONNECTIONS_AT_ONCE = 64
 
 async def read_status_facts(context: FeatureContext) -> Addition:
     reply = await cluster_status(context)
-    names = {node.id: node.name for node in reply.nodes}
-    up = {node.id for node in reply.nodes if node.state == "up"}
-    nodes = tuple(
-        Node(
-            name=node.name,
-            zone=node.zone,
-            address=node.grpc,
-            up=node.id in up,
-            version=node.version,
-            clock_offset_seconds=node.clock_offset_seconds,
-            in_maintenance=node.maintenance_until_unix_ms > reply.now_unix_ms,
-            failed_over=node.failed_over,
-            audit_waiting=node.audit_waiting if node.HasField("audit_waiting") else None,
-            audit_lost=node.audit_lost,
-            later_changes=node.later_changes,
-        )
-        for node in reply.nodes
-    )
-    groups = tuple(
-        Group(
-            group=group.group,
-            voters=tuple(names.get(member.node, member.node) for member in group.members if member.role != "learner"),
-            has_leader=bool(group.leader),
-        )
-        for group in reply.groups
-    )
-    objects, certificates = (
-        reply.usage.objects or reply.last_known.usage.objects,
-        tuple(_list_certificates(context, reply)),
-    )
+    snapshot = decode_snapshot(reply)
+    certificates = (*snapshot.certificates, *_list_operator_certificates(context))
     return lambda facts: replace(
         facts,
-        nodes=nodes,
-        groups=groups,
+        nodes=snapshot.nodes,
+        groups=snapshot.groups,
         certificates=certificates,
-        objects=objects,
+        objects=reply.usage.objects or reply.last_known.usage.objects,
         single_losses=tuple(map(_decode_single_loss, reply.if_lost)),
         is_redundancy_unknown=bool(reply.uncounted_shards) and reply.health != "healthy",
         has_unreadable_blocks=reply.redundancy.stored.device_failures_tolerated < 0,
@@ -111,19 +82,7 @@ def _decode_single_loss(worst: admin_pb2.WorstLoss) -> SingleLoss:
     return SingleLoss(level=worst.level, domain=worst.domains[0], outcome=outcome, reason=reason, command=worst.command)
 
 
-def _list_certificates(context: FeatureContext, reply: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:
-    for node in reply.nodes:
-        if (certificate := node.certificate).ends_unix_ms:
-            begins, ends = certificate.begins_unix_ms, certificate.ends_unix_ms
-            yield Certificate(kind="node", name=node.name, begins_ms=begins, ends_ms=ends, failing=certificate.failing)
-    for authority in reply.authorities:
-        if authority.state == "signing":
-            yield Certificate(
-                kind="authority",
-                name=authority.name,
-                begins_ms=authority.begins_unix_ms,
-                ends_ms=authority.ends_unix_ms,
-            )
+def _list_operator_certificates(context: FeatureContext) -> Iterator[Certificate]:
     for row in context.meta.view.operators().operators:
         if row.expires_unix_ms and row.standing is Standing.ENABLED:
             yield Certificate(

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot
 from dwd.base.units import counted, format_time
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.refusals import collect_refusals, read_key_state

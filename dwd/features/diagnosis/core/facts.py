@@ -7,6 +7,7 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
+from dwd.api.admin.snapshot import Certificate, GroupSnapshot, NodeSnapshot
 from dwd.base.frozen import frozen
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.diagnosis.core.machine import Machine
@@ -23,31 +24,6 @@ class Source(StrEnum):
     CONTROL = "control"
     GOALS = "goals"
     POLICIES = "policies"
-
-
-@frozen
-class Node:
-    name: str
-    zone: str
-    address: str = ""
-    up: bool = True
-    version: str = ""
-    clock_offset_seconds: float = 0.0
-    """The offset of this node's clock from the median of a quorum's clocks. It is positive when this clock is ahead."""
-    in_maintenance: bool = False
-    failed_over: bool = False
-    audit_waiting: int | None = None
-    """The number of audit events that the node has spooled while it cannot reach the audit log."""
-    audit_lost: int = 0
-    later_changes: int = 0
-    """The number of changes that the node has set aside after a recovery."""
-
-
-@frozen
-class Group:
-    group: int
-    voters: tuple[str, ...]
-    has_leader: bool = True
 
 
 @frozen
@@ -125,17 +101,6 @@ class Job:
 
 
 @frozen
-class Certificate:
-    """A certificate's validity period. `kind` is "node", "authority", "operator" or "NAME listener of"."""
-
-    kind: str
-    name: str
-    begins_ms: int
-    ends_ms: int
-    failing: str = ""
-
-
-@frozen
 class ClosedPort:
     """A listener of `node` to which the node running the checks could not connect."""
 
@@ -152,8 +117,8 @@ class Facts:
     now_ms: int
     asked: str
     """The node that gathered the facts."""
-    nodes: tuple[Node, ...] = ()
-    groups: tuple[Group, ...] = ()
+    nodes: tuple[NodeSnapshot, ...] = ()
+    groups: tuple[GroupSnapshot, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     objects: int = 0
     single_losses: tuple[SingleLoss, ...] = ()

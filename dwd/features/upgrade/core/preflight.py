@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 
+from dwd.api.admin.snapshot import Certificate, NodeSnapshot
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
@@ -82,26 +83,6 @@ class Check(StrEnum):
 WAIVABLE = (Check.QUORUM, Check.SURVIVAL, Check.DISK, Check.CERTIFICATES, Check.BACKUPS, Check.ERROR_BUDGET)
 
 
-@frozen
-class Credential:
-    """The certificate of a node or of the certificate authority."""
-
-    holder: str
-    seconds_left: float
-    alarmed: bool
-    """True if the certificate's renewal is overdue (`dwd.net.pki.renewal`)."""
-
-
-@frozen
-class Daemon:
-    """A node as reported by the cluster status."""
-
-    name: str
-    up: bool
-    release: str = ""
-    failed_over: bool = False
-
-
 def build_passed_result(check: Check, text: str) -> PreflightResult:
     return PreflightResult(check=check, passed=True, text=text)
 
@@ -122,7 +103,7 @@ def build_unknown_result(check: Check, why: str) -> PreflightResult:
     return build_failed_result(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
 
 
-def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
+def check_nodes(daemons: Sequence[NodeSnapshot]) -> PreflightResult:
     if down := [daemon.name for daemon in daemons if not daemon.up]:
         hint = f"restart or remove the node; see `dwctl why {down[0]}`"
         return build_failed_result(Check.NODES, [f"no response from {join_first_few(down)}"], hint)
@@ -226,18 +207,20 @@ def check_disk_space(disks: Mapping[str, Sequence[Disk]]) -> PreflightResult:
     )
 
 
-def check_certificates(credentials: Sequence[Credential]) -> PreflightResult:
+def check_certificates(certificates: Sequence[Certificate], now_ms: int) -> PreflightResult:
     """Checks that no renewal is overdue, because a node with an expired certificate cannot rejoin after its restart."""
-    if overdue := [cert for cert in credentials if cert.alarmed]:
+    seconds_left = {cert: (cert.ends_ms - now_ms) / 1000 for cert in certificates}
+    if overdue := [cert for cert in certificates if cert.is_overdue]:
         faults = [
-            f"the certificate of {cert.holder} has not been renewed (time left: {format_time_left(cert.seconds_left)})"
+            f"the certificate of {'the CA' if cert.kind == 'authority' else cert.name} has not been renewed "
+            f"(time left: {format_time_left(seconds_left[cert])})"
             for cert in overdue
         ]
-        valid = all(cert.seconds_left > 0 for cert in overdue)
+        valid = all(seconds_left[cert] > 0 for cert in overdue)
         return build_failed_result(
             Check.CERTIFICATES, faults, "run `dwctl doctor` to see how to renew it", waivable=valid
         )
-    least = min((cert.seconds_left for cert in credentials), default=0)
+    least = min(seconds_left.values(), default=0)
     return build_passed_result(Check.CERTIFICATES, f"the next certificate expires in {format_time_left(least)}")
 
 
@@ -329,10 +312,10 @@ class NodeInspection:
 
 
 def check_versions(
-    target: Release, daemons: Sequence[Daemon], finalized: Series, sites: Sequence[NodeInspection]
+    target: Release, daemons: Sequence[NodeSnapshot], finalized: Series, sites: Sequence[NodeInspection]
 ) -> PreflightResult:
     """Checks that the nodes can be upgraded to `target`. `finalized` is the series whose data formats are in use."""
-    running = {Release.parse(daemon.release) for daemon in daemons if daemon.release}
+    running = {Release.parse(daemon.version) for daemon in daemons if daemon.version}
     earlier = sorted(running - {target})
     if not earlier and finalized.name == _find_previous_series(target, target, sites):
         return build_passed_result(

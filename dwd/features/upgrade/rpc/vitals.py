@@ -5,10 +5,11 @@ It uses only calls that the previous release supports, because the nodes may sti
 
 from __future__ import annotations
 
+from dwd.api.admin.rpc.snapshot import decode_snapshot
+from dwd.api.admin.snapshot import ClusterSnapshot
 from dwd.base.ids import NodeId
 from dwd.base.json_form import from_json
 from dwd.features.diagnosis.core.machine import Disk, Machine
-from dwd.features.upgrade.core.preflight import Credential, Daemon
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc, diagnosis_pb2, diagnosis_pb2_grpc
@@ -24,24 +25,10 @@ class GrpcVitals:
     def __init__(self, node: NodeId, channels: Channels) -> None:
         self._node, self._channels = node, channels
 
-    async def status(self) -> tuple[list[Daemon], list[Credential]]:
-        """Returns the state of every daemon, and the remaining lifetimes of the node and CA certificates."""
+    async def status(self) -> ClusterSnapshot:
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
         reply = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=STATUS_SECONDS, mutation=False)
-        daemons = [
-            Daemon(name=node.name, up=node.state == "up", release=node.version, failed_over=node.failed_over)
-            for node in reply.nodes
-        ]
-        certificates: list[tuple[str, admin_pb2.Certificate | admin_pb2.Authority]] = [
-            *((node.name, node.certificate) for node in reply.nodes if node.certificate.ends_unix_ms),
-            *(("the CA", authority) for authority in reply.authorities if authority.state == "signing"),
-        ]
-        return daemons, [
-            Credential(
-                holder=name, seconds_left=(cert.ends_unix_ms - reply.now_unix_ms) / 1000, alarmed=bool(cert.alarm)
-            )
-            for name, cert in certificates
-        ]
+        return decode_snapshot(reply)
 
     async def disks(self, node: NodeId) -> tuple[Disk, ...]:
         """Returns the node's disks, as listed in its diagnostic file machine.json."""

@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
-from dwd.api.admin.rpc.why_snapshot import add_pending_changes, snapshot_of
+from dwd.api.admin.rpc.snapshot import decode_snapshot
+from dwd.api.admin.rpc.why_snapshot import add_deferred_repairs, add_pending_changes
+from dwd.api.admin.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.api.admin.why import block, device, find, group, node, shard
 from dwd.api.admin.why.explanation import Explanation, Reason
-from dwd.api.admin.why.snapshot import ClusterSnapshot, GroupSnapshot
 from dwd.base.ids import GroupId, NodeId, Stamp
 from dwd.blocks.healing.core.needs import BlockNeeds, Cause
 from dwd.cluster.sharding.core.decisions import DecisionRow
@@ -53,7 +54,7 @@ def seen(**changes: Any) -> ClusterSnapshot:
         found.groups[1].members[1].state = changes["member"]
     heal = heal_pb2.HealStatusReply()
     heal.parked.add(block=BLOCK, bucket="b", key="k", reason="no device takes it", tries=3, again_seconds=40)
-    return snapshot_of(found, heal, lambda _: changes.get("silent", float("inf")))
+    return add_deferred_repairs(decode_snapshot(found, lambda _: changes.get("silent", float("inf"))), heal)
 
 
 def told(explanation: Explanation) -> str:

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from dwd.api.admin.snapshot import GroupSnapshot
 from dwd.base.units import GIB, MIB
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.alerting.doctor import Alerting
@@ -13,7 +14,6 @@ from dwd.features.backup.doctor import Backup
 from dwd.features.diagnosis.core.doctor import FINDINGS_MAX
 from dwd.features.diagnosis.core.facts import (
     Facts,
-    Group,
     Source,
     Worker,
 )
@@ -55,8 +55,8 @@ QUIET = [
     ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerts=Alerting(channels=1))),
-    ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),
-    ("failed-over", second("nodes", failed_over=True, up=False)),
+    ("failed-over", second("nodes", failed_over=True, maintenance_until_unix_ms=NOW + HOUR)),
+    ("failed-over", second("nodes", failed_over=True, state="down")),
     ("survival-goal", sound(buckets=NONE)),
     ("single-failure", sound(single_losses=(replace(LOSS, outcome=Outcome.SERVES),))),
     ("unreadable-data", DOWN),
@@ -163,8 +163,8 @@ def test_check_does_not_pass_when_its_facts_are_missing() -> None:
 
 
 def test_recovery_is_advised_only_when_the_quorum_is_gone() -> None:
-    leaderless = replace(voters("n1", "n2", "n3", has_leader=False), nodes=DOWN.nodes)
-    lost = replace(leaderless, groups=(Group(group=7, voters=("n1", "n2", "gone"), has_leader=False),))
+    leaderless = replace(voters("n1", "n2", "n3", leader=""), nodes=DOWN.nodes)
+    lost = replace(leaderless, groups=(GroupSnapshot(group=7, voters=("n1", "n2", "gone"), leader=""),))
     assert examine(leaderless)[0].findings[0].command == "dwctl raft status"
     assert examine(lost)[0].findings[0].command.startswith("dwctl cluster recover plan")
 

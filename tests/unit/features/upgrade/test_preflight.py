@@ -11,6 +11,8 @@ from typing import Any
 
 import pytest
 
+from dwd.api.admin.rpc.snapshot import decode_snapshot
+from dwd.api.admin.snapshot import ClusterSnapshot, NodeSnapshot
 from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.ids import NodeId
 from dwd.base.installation import Fitness, Installation
@@ -24,11 +26,12 @@ from dwd.features.diagnosis.core.machine import Disk
 from dwd.features.slo.core.budgets import BudgetStatus
 from dwd.features.upgrade import preflight as gathering
 from dwd.features.upgrade.core import preflight
-from dwd.features.upgrade.core.preflight import Check, Credential, Daemon, NodeInspection
+from dwd.features.upgrade.core.preflight import Check, NodeInspection
 from dwd.features.upgrade.core.values import Method, PreflightResult, UpgradeSpec
 from dwd.meta.core.control.job_rows import JobPlan
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.core.control.slo_counters.commands import TallySum
+from dwd.pb.admin.v1 import admin_pb2
 from tests.support.fakes.dr_node import dr_node
 from tests.unit.cluster.survival.site import site, virtual
 
@@ -68,16 +71,14 @@ def outcome(finding: PreflightResult) -> str:
 def test_rolling_upgrade_goes_only_to_the_next_release_or_a_patch(
     running: str, finalized: Series, target: str, wanted: str, says: str
 ) -> None:
-    daemons = [Daemon(name="n", up=True, release=one) for one in running.split()]
+    daemons = [NodeSnapshot(name="n", version=one) for one in running.split()]
     found = preflight.check_versions(Release.parse(target), daemons, finalized, [])
     assert (outcome(found), says in found.text + found.hint) == (wanted, True), found
 
 
 def test_a_version_is_skipped_when_the_binary_says_so_whatever_its_number_suggests() -> None:
     told = NodeInspection(node="n1", fitness=Fitness(series=Series(name="2.0", follows="1.1", version=19)))
-    found = preflight.check_versions(
-        Release.parse("2.0.0"), [Daemon(name="n1", up=True, release="1.0.0")], FIRST, [told]
-    )
+    found = preflight.check_versions(Release.parse("2.0.0"), [NodeSnapshot(name="n1", version="1.0.0")], FIRST, [told])
     assert (outcome(found), found.text) == ("blocks", "1.0.0 to 2.0.0 skips a version")
     assert "upgrade to 1.1 and finalize first" in found.hint
 
@@ -92,9 +93,9 @@ def test_a_node_that_was_switched_by_hand_must_have_its_way_back() -> None:
 
 
 def test_nodes_block_when_one_is_down_or_failed_over() -> None:
-    up = Daemon(name="n1", up=True)
+    up = NodeSnapshot(name="n1")
     assert preflight.check_nodes([up]).passed
-    assert preflight.check_nodes([up, Daemon(name="n2", up=False)]).text == "no response from n2"
+    assert preflight.check_nodes([up, NodeSnapshot(name="n2", state="down")]).text == "no response from n2"
     assert outcome(preflight.check_nodes([replace(up, failed_over=True)])) == "blocks"
 
 
@@ -156,8 +157,11 @@ def test_a_disk_needs_room(disk: Disk, wanted: str) -> None:
     ("days", "alarmed", "wanted"), [(60, False, "passed"), (5, True, "waivable"), (-1, True, "blocks")]
 )
 def test_a_certificate_that_has_ended_has_no_waiver(days: int, alarmed: bool, wanted: str) -> None:
-    held = Credential(holder="n1", seconds_left=days * DAY_SECONDS, alarmed=alarmed)
-    assert outcome(preflight.check_certificates([held])) == wanted
+    reply = admin_pb2.ClusterStatusReply(now_unix_ms=2_000 * DAY_SECONDS)
+    held = reply.nodes.add(name="n1").certificate
+    held.ends_unix_ms, held.alarm = reply.now_unix_ms + days * DAY_SECONDS * 1000, "overdue" if alarmed else ""
+    status = decode_snapshot(reply)
+    assert outcome(preflight.check_certificates(status.certificates, status.now_ms)) == wanted
 
 
 @pytest.mark.parametrize(
@@ -201,9 +205,10 @@ class World:
     examined: list[Fitness | DwError] = field(default_factory=list)
     missed_answers: int = 0
 
-    async def status(self) -> tuple[list[Daemon], list[Credential]]:
+    async def status(self) -> ClusterSnapshot:
         self.missed_answers -= 1
-        return [Daemon(name="n1", up=self.missed_answers < 0, release="1.1.0")], []
+        node = admin_pb2.NodeInfo(name="n1", state="up" if self.missed_answers < 0 else "down", version="1.1.0")
+        return decode_snapshot(admin_pb2.ClusterStatusReply(nodes=[node]))
 
     async def disks(self, _node: NodeId) -> Sequence[Disk]:
         return (ROOMY,)

@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
+from dwd.api.admin import snapshot as status
 from dwd.base.errors import PermissionDenied, SafetyRefused
 from dwd.base.ids import JobId
 from dwd.base.releases import SERIES, Release
@@ -17,7 +18,6 @@ from dwd.features.runbooks.api.local_admin import LocalAdmin
 from dwd.features.runbooks.core.admin_port import Actor
 from dwd.features.upgrade import node_upgrader
 from dwd.features.upgrade.core import preflight
-from dwd.features.upgrade.core.preflight import Daemon
 from dwd.features.upgrade.core.status import upgrade_status
 from dwd.features.upgrade.core.values import (
     FINALIZE,
@@ -222,7 +222,7 @@ async def test_nothing_is_to_do_when_the_cluster_is_at_the_target_although_the_p
     """An upgrade of regions passes over a region only for this answer."""
     site = Site(target=OLD)
     site.findings = (
-        preflight.check_versions(Release.parse(OLD), [Daemon(name="n1", up=True, release=OLD)], site.series, ()),
+        preflight.check_versions(Release.parse(OLD), [status.NodeSnapshot(name="n1", version=OLD)], site.series, ()),
     )
     assert not site.findings[0].passed
     await refused("upgrade.nothing", site.start())

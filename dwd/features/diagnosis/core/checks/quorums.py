@@ -19,7 +19,7 @@ SAFE_VOTERS = 3
 def no_leader(facts: Facts) -> Iterator[DoctorFinding]:
     up = {node.name for node in facts.nodes if node.up}
     for group in facts.groups:
-        if not group.has_leader:
+        if not group.leader:
             answering = sum(voter in up for voter in group.voters)
             evidence = f"{answering} of {len(group.voters)} voters are reachable"
             if answering >= majority(len(group.voters)):

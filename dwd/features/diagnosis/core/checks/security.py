@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from dwd.api.admin.snapshot import Certificate
 from dwd.base.units import format_time_left, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, check, critical, warning
-from dwd.features.diagnosis.core.facts import Certificate, Facts, Source
+from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
 
 SET_CERTIFICATE = "dwctl certificate set CHAIN KEY"
