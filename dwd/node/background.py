@@ -26,10 +26,17 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.events.reporter import build_event_reporter
 from dwd.cluster.failover.context import LocalContext
+from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.claims import ClaimsWorker
 from dwd.cluster.sharding.context import ShardContext
+from dwd.cluster.sharding.gauges import Gauges
 from dwd.cluster.sharding.resharder import Resharder
+from dwd.cluster.sharding.rpc.reports import GrpcReporters
+from dwd.cluster.sharding.store import BalancerStore
+from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.catalogue import ClientCatalogue
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
 from dwd.meta.disk.monitor import DiskMonitor
@@ -67,7 +74,6 @@ from dwd.node.blocks.space_workers import build_space_workers
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
 from dwd.node.identity.renewal import build_certificate_worker
-from dwd.node.job_runner import is_finalizing, open_job_runner
 from dwd.node.membership.announce import AnnounceWorker
 from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, record_removal
 from dwd.node.metadata import Metadata
@@ -77,7 +83,6 @@ from dwd.node.object_workers import make_lifecycle_workers, make_notification_wo
 from dwd.node.objects import make_block_store, open_objects
 from dwd.node.regions import NodeRegions
 from dwd.node.serving.old_store import VersionBarrier
-from dwd.node.sharding import build_shard_context
 from dwd.node.steady_state import SteadyState, has_leader_contact
 from dwd.node.storage import Storage
 from dwd.node.survival import build_failover_context, build_survival_context
@@ -185,9 +190,9 @@ class Background:
                 tiers=tiers,
                 remotes=remotes,
                 purges=PurgeRouter(topology, storage.fragments, remote),
-                shards=build_shard_context(node_context, network, metadata, jobs),
+                shards=_build_shard_context(node_context, network, metadata, jobs),
                 jobs=jobs,
-                runner=await stack.enter_async_context(open_job_runner(node_context, metadata.client)),
+                runner=await stack.enter_async_context(_open_job_runner(node_context, metadata.client)),
                 survival=build_survival_context(node_context, metadata, failover, jobs),
                 failover=failover,
                 tasks=tasks,
@@ -317,7 +322,7 @@ class Background:
                 before_end=self.copy.flush,
                 get_last_recovery=lambda: context.epochs.last_executed_order,
             ),
-            VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
+            VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(_is_finalizing, meta)),
             OldStoreUpgrader(host=host, client=meta, clock=clock),
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),
             wakes_on=TOPOLOGY,
@@ -399,6 +404,43 @@ class Background:
                 tasks=self.tasks,
             ),
         )
+
+
+def _build_shard_context(
+    node_context: NodeContext, network: Network, metadata: Metadata, jobs: JobStore
+) -> ShardContext:
+    node, meta, clock = node_context.identity.node_id, metadata.client, node_context.clock
+    gauges = Gauges(
+        node=node,
+        host=metadata.host,
+        meta=meta,
+        meter=metadata.databases.meter,
+        clock=clock,
+        databases=metadata.databases,
+    )
+    survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)
+    balancer = BalancerWorker(meta=meta, survey=survey, store=store, jobs=jobs, clock=clock)
+    return ShardContext(gauges=gauges, survey=survey, store=store, balancer=balancer)
+
+
+@asynccontextmanager
+async def _open_job_runner(context: NodeContext, meta: MetaClient) -> AsyncIterator[JobRunner]:
+    """Yields the job runner, and releases the leases of its running jobs on exit."""
+    async with Tasks("jobs", _log_job_failure) as tasks:
+        node = context.identity.node_id
+        runner = JobRunner(node=node, meta=meta, kinds=(), tasks=tasks, clock=context.clock, rng=context.rng)
+        with runner.register_gauges():
+            yield runner
+
+
+def _is_finalizing(meta: MetaClient) -> bool:
+    """Returns whether any node is running the job that finalizes an upgrade."""
+    return any(row.kind == "upgrade.finalize" and row.state is JobState.RUNNING for row in meta.view.live_jobs())
+
+
+def _log_job_failure(name: str, error: BaseException) -> None:
+    """Logs an unexpected error. The job's lease expires, and another node takes over."""
+    _log.error("running a job failed", task=name, exc_info=error)
 
 
 def _apply_scrub_settings(storage: Storage, metadata: Metadata, node: NodeId) -> None:

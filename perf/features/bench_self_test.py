@@ -23,8 +23,7 @@ from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Unavailable
 from dwd.base.formats.compliance import Framework, Scope
 from dwd.features.compliance.enforcement.check_store import SEARCHES, scope_record_prefix
-from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
-from dwd.features.compliance.enforcement.core.plaintext import Search
+from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch, Search
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.records import Records
 from dwd.objects.bodies import GivenBody

@@ -16,7 +16,6 @@ from dwd.base.units import DAY_MS, counted, format_time
 from dwd.features.compliance.enforcement.check_store import SEARCHES, scope_record_prefix
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of
 from dwd.features.compliance.enforcement.core.catalogue import violation
-from dwd.features.compliance.enforcement.core.plaintext import Search
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.shard.column_scan.queries import ObjectFact, ScanObjects
 from dwd.meta.core.shard.ranges import LAST
@@ -35,6 +34,37 @@ _PLAIN = (b"[]", f"[{FORMAT:02X}{Scheme.NONE:02X}]".encode())
 _UNFINISHED = "the search for unencrypted objects is still running"
 _WAIT = "wait for the search to finish"
 _STORE_AGAIN = "upload the objects again, and delete their old versions"
+
+
+@frozen
+class Search:
+    """The state of a search for unencrypted objects.
+
+    `rows` counts the object versions and delete markers that were scanned. The `clean_*` fields describe the last
+    search that finished and found no unencrypted object.
+    """
+
+    began_ms: int = 0
+    """When the running search began, in Unix ms, or 0 if no search is running."""
+    bucket: str = ""
+    first: bytes = b""
+    below: int = 0
+    rows: int = 0
+    steps: int = 0
+    found: bool = False
+    clean_ms: int = 0
+    clean_rows: int = 0
+    clean_steps: int = 0
+
+    @property
+    def is_running(self) -> bool:
+        return self.began_ms > 0
+
+    def mark_started(self, now_ms: int) -> Search:
+        return replace(self, began_ms=now_ms)
+
+    def mark_finished(self) -> Search:
+        return Search(clean_ms=self.began_ms, clean_rows=self.rows, clean_steps=self.steps + 1)
 
 
 @frozen(kw_only=False)
