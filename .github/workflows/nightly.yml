@@ -189,7 +189,9 @@ jobs:
         with:
           node-version: 26
       - if: matrix.targets == 's3'
-        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nginx-light rclone restic
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends docker-registry nginx-light pgbackrest postgresql rclone restic
       - if: matrix.targets == 's3'
         uses: mamba-org/setup-micromamba@v3
         with:
