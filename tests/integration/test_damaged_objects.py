@@ -238,8 +238,8 @@ def test_list_of_missing_versions_is_restored_from_another_repository(tmp_path):
         job = json.loads(dwctl("restore", "vault", "--yes").err)["error"]["fields"]["job"]
         dwctl("backup", "repo", "attach", "offsite", str(copy), "--identity", str(tmp_path / "key")).good()
 
-        def list_missing():
-            return run("dwctl.main", "backup", "missing", job, "--json", env=env).exits(1).out
+        def list_missing(code=1):
+            return run("dwctl.main", "backup", "missing", job, "--json", env=env).exits(code).out
 
         lines = list_missing().splitlines(keepends=True)
         assert len(lines) == len(store.written)
@@ -249,7 +249,7 @@ def test_list_of_missing_versions_is_restored_from_another_repository(tmp_path):
         assert len(store.find_failing_reads()) == len(lines) - 1
 
         run("dwctl.main", "restore", "offsite", "--only", "-", "--yes", env=env, stdin=list_missing()).good()
-        assert (store.find_failing_reads(), list_missing()) == (set(), "")
+        assert (store.find_failing_reads(), list_missing(0)) == (set(), "")
         assert "incomplete" not in dwctl("status").out
 
 
