@@ -7,13 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 from random import Random  # noqa: TID251 - seeded, in a test
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import BlockId
 from dwd.base.versions import NULL_VERSION
-from dwd.meta.core.shard import extents, uploads
+from dwd.meta.core.shard import blocks, extents, uploads
 from dwd.meta.core.shard.commands import (
     ChosenPart,
     CompleteUpload,
@@ -154,3 +155,10 @@ def test_block_between_two_parts_follows_their_class_when_nobody_else_names_it(s
     move(shard, "copy")
     drain(shard)
     assert classes(shard) == {block(0).block: "GLACIER", block(1).block: "GLACIER", block(2).block: ""}
+
+
+@pytest.mark.parametrize(("first", "located"), [(0, 3), (99, 3), (100, 2), (299, 1)])
+def test_blocks_before_a_range_are_not_located(shard: Group, first: int, located: int) -> None:
+    with patch.object(blocks, "find_by_original_id", wraps=blocks.find_by_original_id) as find:
+        assert read(shard, "source", first) == list(range(first, 300))
+    assert find.call_count == located

@@ -90,6 +90,12 @@ def find_block(reader: Reader, block: BlockId) -> Row | None:
     return reader.row(_FIND, (get_placement_bits(block), block))
 
 
+def read_plain_length(reader: Reader, block: BlockId) -> int:
+    """Returns `StoredBlock.plain_length` of the block with exactly this ID, or 0 if there is none."""
+    statement = "SELECT iif(packing, plain, length) FROM blocks WHERE place = ? AND block = ?"
+    return 0 if (row := reader.row(statement, (get_placement_bits(block), block))) is None else int(row[0])
+
+
 def find_by_original_id(reader: Reader, name: BlockId) -> Row | None:
     """Returns the OWNED_COLUMNS of the block that objects reference as `name`, even if it was re-encoded."""
     row = find_block(reader, name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import LiteralString
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.errors import InvalidArgument, NotFound
@@ -49,7 +50,8 @@ _IMPORTED = (
     "SELECT stamp FROM (SELECT stamp, headers FROM versions WHERE bucket = ? AND key = ? ORDER BY stamp LIMIT ?)"
     " WHERE instr(headers, CAST(CAST(? AS TEXT) || stamp || ',' AS BLOB)) LIMIT 1"
 )
-_ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
+_ONE = "FROM objects WHERE bucket = ? AND key = ? AND version = 0"
+_INLINE_DATA = ", (SELECT data FROM inline_data WHERE id = inline_id)"
 _PAGE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0 ORDER BY key"
 SKIPPED_MAX = 5_000
 _INLINE_ID, _BLOCKS, _MANIFEST, _STAMP, _HEADERS = 11, 12, 9, 4, 6
@@ -88,14 +90,17 @@ def head_object(reader: Reader, query: HeadObject) -> ObjectAnswer:
 
 
 def _find(
-    reader: Reader, query: HeadObject | GetObject | GetPartBounds | GetObjectParts
+    reader: Reader, query: HeadObject | GetObject | GetPartBounds | GetObjectParts, extra: LiteralString = ""
 ) -> tuple[Row, ObjectRow] | None:
-    """Returns the requested version both as a raw row, which starts with `objects.COLUMNS`, and in decoded form."""
+    """Returns the requested version both as a raw row and in decoded form.
+
+    The raw row starts with `objects.COLUMNS`, and ends with the columns in `extra`.
+    """
     key = query.key.encode()
-    row = versions.select_version_row(reader, objects.VERSION_COLUMNS, query.bucket, key, query.version)
+    row = versions.select_version_row(reader, objects.VERSION_COLUMNS + extra, query.bucket, key, query.version)
     if row is not None:
         return row, objects.decode_version_row(row)
-    row = reader.row(_ONE, (query.bucket, key))
+    row = reader.row(f"SELECT {objects.COLUMNS}{extra} {_ONE}", (query.bucket, key))
     if row is None or not versions.is_current(reader, query.bucket, key, query.version):
         return None
     version = objects.decode_object_row(row)
@@ -103,15 +108,14 @@ def _find(
 
 
 def get(reader: Reader, query: GetObject) -> ObjectAnswer:
-    match = _find(reader, query)
+    match = _find(reader, query, _INLINE_DATA)
     if match is None:
         return ObjectAnswer(object=None)
     row, version = match
     if row[_INLINE_ID] is not None:
-        data = reader.row("SELECT data FROM inline_data WHERE id = ?", (row[_INLINE_ID],))
-        if data is None:
+        if row[-1] is None:
             raise NotFound("meta.no_inline_data", "the object's bytes are not in this database")
-        return ObjectAnswer(object=version, inline=data[0])
+        return ObjectAnswer(object=version, inline=row[-1])
     offset, end = _resolve_range(version.size, query)
     placed, more = select_range_blocks(
         _iter_object_blocks(reader, row, offset), offset, end, cap_page_limit(query.limit)
@@ -226,7 +230,7 @@ def _iter_object_blocks(reader: Reader, row: Row, offset: int) -> Iterator[Place
     if row[_MANIFEST] is not None:
         yield from _walk_manifest(reader, row[_MANIFEST], offset)
     elif row[_BLOCKS] is not None:
-        yield from locate_extents(reader, row[_BLOCKS], 0, 0, b"")
+        yield from locate_extents(reader, row[_BLOCKS], 0, 0, b"", skip_to=offset)
 
 
 def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: bool = False) -> Iterator[PlacedBlock]:
@@ -239,7 +243,7 @@ def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: 
 
 
 def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[PlacedBlock]:
-    """Yields the blocks of the block list `target`, starting with the row that contains byte `within` of the list.
+    """Yields the blocks of the block list `target`, perhaps without those that end before byte `within` of it.
 
     `base` is the offset at which the list starts in the object.
     """
@@ -250,16 +254,22 @@ def walk_list(reader: Reader, target: int, base: int, within: int) -> Iterator[P
         row = reader.row("SELECT blocks FROM list_rows WHERE list = ? AND start = ?", (target, start))
         if row is None:
             raise NotFound("meta.no_such_manifest", "the object was replaced while it was read")
-        yield from locate_extents(reader, row[0], base, start, salt)
+        yield from locate_extents(reader, row[0], base, start, salt, skip_to=within)
 
 
-def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt: bytes) -> Iterator[PlacedBlock]:
+def locate_extents(
+    reader: Reader, encoded: bytes, base: int, within: int, salt: bytes, *, skip_to: int = 0
+) -> Iterator[PlacedBlock]:
     """Yields the block and object offset of each extent (byte range of a block) in `encoded`.
 
-    The first extent starts at byte `base + within` of the object.
+    The first extent starts at byte `base + within` of the object. Extents that end by byte `base + skip_to` are left
+    out if their length is known without locating them.
     """
     own = bounds.read_trim_bounds(reader)
     for block, start, length in extents.decode(encoded):
+        if within < skip_to and 0 < (size := length or blocks.read_plain_length(reader, block)) <= skip_to - within:
+            within += size
+            continue
         owned, member, elsewhere = _locate_block(reader, block, own)
         yield PlacedBlock(
             offset=base + within,
