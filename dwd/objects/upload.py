@@ -51,7 +51,7 @@ STAGE_SECONDS = 15.0
 """The age at which written blocks are staged. Shards reject blocks that are old or use a retired placement table."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
 """The longest wait before a partial block is written. An upload that stages no blocks would look abandoned."""
-HASH_INLINE_BYTES_MAX = 64 * 1024
+HASH_INLINE_BYTES_MAX = 128 * 1024
 """The most data that is hashed on the event loop. Passing so little to a thread would cost more than hashing it."""
 WHOLE_BYTES_MAX = HASH_INLINE_BYTES_MAX
 """The largest body that is read whole before it is stored. It must fit into one block."""

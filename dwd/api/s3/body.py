@@ -40,7 +40,7 @@ from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
-SMALL_BODY_BYTES = 64 * KIB
+SMALL_BODY_BYTES = 128 * KIB
 OFFLOAD_BYTES = 128 * KIB
 """The minimum size of a buffer that is hashed on a worker thread. Smaller buffers are cheaper to hash inline."""
 HEAD_BYTES = 256 * KIB

@@ -418,11 +418,11 @@ async def test_client_is_told_to_come_again_when_no_buffer_becomes_free_in_time(
 
 async def test_many_small_bodies_share_the_room_that_one_block_takes() -> None:
     filling, size = one_block(), SMALL_BODY_BYTES + 1
-    bodies = [body_of(Pieces(b"a" * size, size), plan_of(size), None, filling=filling).chunks() for _ in range(32)]
+    bodies = [body_of(Pieces(b"a" * size, size), plan_of(size), None, filling=filling).chunks() for _ in range(16)]
     async with asyncio.timeout(20):
         for chunks in bodies:
             assert len(await anext(chunks)) == size
-    assert filling.used == 32 * size
+    assert filling.used == 16 * size
     for chunks in bodies:
         await chunks.aclose()
     assert filling.used == 0
