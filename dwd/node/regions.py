@@ -209,11 +209,12 @@ class NodeRegions:
         serve_active_version(meta, links)
         self.context.failover.prober.summarize_return = self._catch_up.summarize
         self._loss_counter = LossCounter(meta=meta, links=links, clock=clock)
-        Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
+        receiver = Receiver(objects, HorizonCheck(meta, purged, clock))
+        receiver.serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
-        decider = Decider(objects, Handover(self.context.failover.gate.fetch_status, clock))
+        decider = Decider(objects, Handover(self.context.failover.gate.fetch_status, clock), sender.make_replicator)
         decider.serve(current)
-        objects.regions.conditional_writes = ConditionalWriter(objects, current, decider)
+        objects.regions.conditional_writes = ConditionalWriter(objects, current, decider, receiver.receive_offer)
 
     @classmethod
     @asynccontextmanager

@@ -2,21 +2,31 @@
 
 from __future__ import annotations
 
-from dwd.base.crdt.register import NO_DOT, Register
+from dwd.base.crdt.register import Register
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
+from dwd.meta.core.shard.commands import Precondition
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
-from dwd.meta.core.shard.replication.rows import SharedEntry
+from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.regions.membership.ports import Ask
+from dwd.regions.replication.messages import Offered
+
+
+@frozen
+class KeyReport:
+    """What a region has of a key."""
+
+    state: KeyStateAnswer
+    offered: tuple[Offered, ...] = ()
+    """The deletions and small versions that the caller lacks, with their bytes. It must fetch the others."""
 
 
 @frozen
 class ReservationAnswer:
-    """The deciding region's answer. It grants a reservation only if nothing is `missing` and there is no `rival`."""
+    """The deciding region's answer. The caller may use `granted` only once it has every change in `report`."""
 
-    granted: Stamp = NO_DOT
-    missing: tuple[SharedEntry, ...] = ()
-    """The changes of the key that the deciding region has, and the caller lacks."""
+    report: KeyReport
+    granted: Reservation | None = None
     rival: Register | None = None
     """Another region's reservation, under which that region may have written or may still write."""
 
@@ -27,15 +37,18 @@ class AskToReserve(Ask[ReservationAnswer]):
 
     query: GetKeyState
     state: KeyStateAnswer
-    is_wanted: bool
-    """False if the condition fails in the caller's region, which then only asks whether it is up to date."""
+    condition: Precondition
+    holds: bool
+    """Whether the condition holds in the caller's region."""
     settled: Stamp
     """A reservation that was revoked or found unusable. The caller has every write that was made under it."""
 
 
 @frozen
-class AskHolder(Ask[KeyStateAnswer]):
-    """Asks the holder of a reservation for its versions of the key. It first gives up the reservation `revoke`."""
+class AskHolder(Ask[KeyReport]):
+    """Asks the holder of a reservation for its versions of the key. `state` is the caller's own answer to `query`."""
 
     query: GetKeyState
-    revoke: Stamp = NO_DOT
+    state: KeyStateAnswer
+    ending: Register | None
+    """A reservation under which the holder must first write, or which it must give up."""

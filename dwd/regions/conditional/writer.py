@@ -1,14 +1,14 @@
 """Carries out a conditional write in the region that received it.
 
 The region reserves the key in the deciding region, which takes one round trip. The write then commits locally, where
-the shard checks the condition and the reservation together. Only a region that lacks the key's latest change needs
-more: it fetches that change first, so that a client whose condition fails can read the winner.
+the shard checks the condition and the reservation together. A region that lacks the key's latest change merges it
+first, so that a client whose condition fails can read the winner. The answer carries that change, unless it is large.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 from dwd.base import backoff
@@ -21,7 +21,6 @@ from dwd.base.versions import CURRENT, DISPLACED
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import Precondition
-from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.commands import RESERVATION_LOST
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import Reservation, SharedEntry
@@ -30,17 +29,16 @@ from dwd.objects.context import Context
 from dwd.objects.region_gate import HOLD_SECONDS_MAX
 from dwd.regions.conditional.core.key_states import find_missing
 from dwd.regions.conditional.core.role import find_decider, is_in_service
-from dwd.regions.conditional.decider import Decider
-from dwd.regions.conditional.messages import AskHolder, AskToReserve, ReservationAnswer
+from dwd.regions.conditional.decider import Decider, check_condition
+from dwd.regions.conditional.messages import AskHolder, AskToReserve, KeyReport, ReservationAnswer
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
+from dwd.regions.replication.messages import TAKEN, Offer, OfferAnswer
 from dwd.regions.replication.quorum import VERSIONS_AT_ONCE, AskToCarry, read_key_state, retry_until_accepted
 from dwd.runtime.concurrency import for_each_concurrent
 
 ASK_SECONDS = 10.0
 COMMIT_SECONDS = 1.0
 """The time that is kept back from the request's deadline for the commit."""
-GRACE_SECONDS = 1.0
-"""How long another region's reservation is left alone, so that its write can commit, before it is revoked."""
 WINNER_SECONDS = 3.0
 """How long a write whose condition has failed waits for the winner's bytes, before it answers without them."""
 AGAIN_SECONDS_MIN, AGAIN_SECONDS_MAX = 0.02, 0.5
@@ -54,11 +52,14 @@ _FINAL = frozenset({"federation.unreachable", "geo.halted", "geo.refused"})
 """The errors that waiting for a few seconds is unlikely to end."""
 
 
+ReceiveOffer = Callable[[Region, Offer], Awaitable[OfferAnswer]]
+
+
 class ConditionalWriter:
     """Implements `ConditionalWrites`."""
 
-    def __init__(self, context: Context, links: Links, decider: Decider) -> None:
-        self._context, self._links, self._decider = context, links, decider
+    def __init__(self, context: Context, links: Links, decider: Decider, receive: ReceiveOffer) -> None:
+        self._context, self._make_request = context, partial(_Request, context, links, decider, receive)
 
     async def write[T](
         self,
@@ -69,10 +70,7 @@ class ConditionalWriter:
         deadline: float,
     ) -> T:
         until = min(self._context.clock.monotonic() + HOLD_SECONDS_MAX, deadline - COMMIT_SECONDS)
-        requests = {
-            key: _Request(self._context, self._links, self._decider, row, key, condition, until)
-            for key, condition in conditions.items()
-        }
+        requests = {key: self._make_request(row, key, condition, until) for key, condition in conditions.items()}
         reservations: dict[str, Reservation] = {}
 
         async def reserve(key: str) -> None:
@@ -98,16 +96,16 @@ class _Request:
         context: Context,
         links: Links,
         decider: Decider,
+        receive: ReceiveOffer,
         row: BucketRow,
         key: str,
         condition: Precondition,
         until: float,
     ) -> None:
         self._context, self._meta, self._clock = context, context.meta, context.clock
-        self._links, self._decider = links, decider
+        self._links, self._decider, self._receive = links, decider, receive
         self._row, self._key, self._condition = row, key, condition
         self._until, self._pause_seconds = until, 0.0
-        self._rival_since: dict[Stamp, float] = {}
         self._is_beaten = False
         """Whether the condition fails on a newer object that could not be fetched in time."""
         self.settled = NO_DOT
@@ -144,15 +142,20 @@ class _Request:
         federation, decider = self._meta.view.federation(), self._find_decider()
         if federation is None or decider is None:
             raise Conflict("geo.halted", "every region with a full copy of the bucket is closed")
-        query = self._build_query()
-        state, is_wanted = await read_key_state(self._meta, query, deadline=self._until), await self._holds()
-        request = AskToReserve(query=query, state=state, is_wanted=is_wanted, settled=self.settled)
+        state = await self._read_state()
+        request = AskToReserve(
+            query=self._build_query(),
+            state=state,
+            condition=self._condition,
+            holds=await self._holds(),
+            settled=self.settled,
+        )
         answer = await self._ask_decider(federation, decider, request)
-        if answer.granted:
-            return Reservation(dot=answer.granted, base=state.newest)
-        await self._fetch(decider, state, answer.missing)
+        state = await self._fetch(decider, state, answer.report)
+        if answer.granted is not None:  # a deletion may have uncovered an older version that is missing too
+            return None if find_missing(state, answer.report.state) else answer.granted
         if answer.rival is not None:
-            await self._settle(federation, state, answer.rival, is_wanted=is_wanted)
+            await self._settle(federation, state, answer.rival)
         return None if await self._holds() else NO_RESERVATION
 
     async def _ask_decider(self, federation: Federation, decider: Region, request: AskToReserve) -> ReservationAnswer:
@@ -163,33 +166,34 @@ class _Request:
         except DwError as error:
             if error.code not in {UNKNOWN_METHOD, TOO_EARLY}:
                 raise
-        return ReservationAnswer(granted=_NEVER_REVOKED)  # until that region is finalized, each decides for itself
+        own = Reservation(dot=_NEVER_REVOKED, base=request.state.newest)  # until that region is finalized
+        return ReservationAnswer(report=KeyReport(state=request.state), granted=own)
 
-    async def _settle(self, federation: Federation, state: KeyStateAnswer, rival: Register, *, is_wanted: bool) -> None:
-        """Fetches what the holder of a reservation has written, and revokes a reservation that stays unused."""
-        holder, now = federation.charter.region_by_number(region_of(rival.vector[0])), self._clock.monotonic()
+    async def _settle(self, federation: Federation, state: KeyStateAnswer, rival: Register) -> None:
+        """Fetches what the holder of a reservation has written, and ends the reservation if this write needs it."""
+        holder = federation.charter.region_by_number(region_of(rival.vector[0]))
         stores = self._meta.view.replication(self._row.name).is_stored_in(holder)
         is_gone = holder.state in {RegionState.FENCED, RegionState.REMOVED}
         if is_gone or not (stores and is_in_service(federation.charter, holder)):
             self.settled = rival.dot
             if is_gone:
                 return
-        is_due = is_wanted and now >= self._rival_since.setdefault(rival.dot, now) + GRACE_SECONDS
-        request = AskHolder(query=self._build_query(), revoke=rival.dot if is_due else NO_DOT)
+        request = AskHolder(query=self._build_query(), state=state, ending=rival if await self._holds() else None)
         try:
-            theirs = await self._links.ask(holder, request, deadline=self._limit(ASK_SECONDS))
-            await self._fetch(holder, state, find_missing(state, theirs))
+            await self._fetch(holder, state, await self._links.ask(holder, request, deadline=self._limit(ASK_SECONDS)))
         except Unavailable:
             if self.settled != rival.dot or self._is_beaten:  # a region that is out of service may be switched off
                 raise
-        if is_due:
+        if request.ending is not None:
             self.settled = rival.dot
 
-    async def _fetch(self, source: Region, state: KeyStateAnswer, missing: Sequence[SharedEntry]) -> None:
-        """Copies the changes to this region, unless it is their source."""
-        federation = self._meta.view.federation()
-        if not missing or federation is None or source.number == federation.own.number:
-            return
+    async def _fetch(self, source: Region, state: KeyStateAnswer, report: KeyReport) -> KeyStateAnswer:
+        """Copies the reported changes that `state` lacks to this region. Returns the key's new state."""
+        federation, missing = self._meta.view.federation(), find_missing(state, report.state)
+        if not missing or federation is None:
+            return state
+        if source.number == federation.own.number:
+            return await self._read_state()
         newest = max(missing, key=lambda entry: entry.register.dot)
         is_current = newest.register.client_dot > state.newest and bool(newest.etag)
         self._is_beaten = is_current and not self._condition.holds_for(newest.etag)
@@ -198,6 +202,13 @@ class _Request:
             raise wrong_region_error(federation, settings, self._row.name)
         deadline = self._limit(WINNER_SECONDS) if self._is_beaten else self._until
         identity = self._build_query().identity
+        if report.offered:
+            answer = await self._receive(
+                source, Offer(bucket=self._row.name, identity=identity, versions=report.offered)
+            )
+            acknowledged = zip(report.offered, answer.acknowledgements, strict=True)
+            taken = {version.slot for version, acknowledgement in acknowledged if acknowledgement == TAKEN}
+            missing = tuple(entry for entry in missing if entry.slot not in taken)
 
         async def fetch_version(entry: SharedEntry) -> None:
             request = AskToCarry(bucket=self._row.name, identity=identity, slot=entry.slot)
@@ -205,12 +216,13 @@ class _Request:
 
         await for_each_concurrent(missing, fetch_version, at_once=min(len(missing), VERSIONS_AT_ONCE))
         self._is_beaten = False
+        return await self._read_state()
+
+    async def _read_state(self) -> KeyStateAnswer:
+        return await read_key_state(self._meta, self._build_query(), deadline=self._until)
 
     async def _holds(self) -> bool:
-        """Returns whether the condition holds for this region's current object."""
-        query = HeadObject(bucket=self._row.name, key=self._key)
-        current = (await self._meta.read(query, deadline=self._until)).object
-        return self._condition.holds_for(None if current is None or current.marker else current.etag)
+        return await check_condition(self._meta, self._build_query(), self._condition, deadline=self._until)
 
     def _find_decider(self) -> Region | None:
         if (federation := self._meta.view.federation()) is None:

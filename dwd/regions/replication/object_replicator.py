@@ -183,7 +183,7 @@ class ObjectReplicator:
             reservation = await self.window.reserve(max(1, sum(entry.size for entry in batch)), (Offer, False))
             try:
                 versions = [] if self.is_halted() else await self._read_small_versions(group, batch)
-                size = sum(len(piece.data) for one in versions if (piece := one.block or one.inline))
+                size = _measure_data(versions)
                 await self.throttle.admit(self.region.number, size)
                 if versions and not self.is_halted():
                     replies = await self._send_offer(versions, size)
@@ -195,6 +195,15 @@ class ObjectReplicator:
 
         await for_each_concurrent(_split_by_size(small), send, at_once=OFFERS_AT_ONCE)
         return answers
+
+    async def pack_small_versions(self, group: GroupId, entries: Sequence[SharedEntry]) -> list[Offered]:
+        """Returns as many of a shard's deletions and small versions as fit into the answer to the region's request."""
+        small = [entry for entry in entries if entry.size < DELEGATED_BYTES_MIN]
+        versions = await self._read_small_versions(group, next(_split_by_size(small))) if small else []
+        await self.throttle.admit(self.region.number, size := _measure_data(versions))
+        self._require_rpo_measured()
+        _SENT.add(size, region=self.region.name)
+        return versions
 
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
         """Reserves `size` bytes of transfer memory.
@@ -220,7 +229,8 @@ class ObjectReplicator:
         in_blocks: list[tuple[Offered, PlacedBlock]] = []
         for parcel in parcels:
             entry, content = parcel.entry, parcel.content
-            if entry.changed != changed[entry.slot] or entry.register.replacement or content is None or content.parts:
+            is_simple = entry.register.deleted if content is None else not content.parts
+            if entry.changed != changed[entry.slot] or entry.register.replacement or not is_simple:
                 continue
             if isinstance(version := self._encode_version(parcel, entry.changed), Acknowledgement):
                 continue
@@ -407,6 +417,10 @@ class ObjectReplicator:
 
     def _transfer_deadline(self) -> float:
         return self.context.clock.monotonic() + REACH_SECONDS
+
+
+def _measure_data(versions: Sequence[Offered]) -> int:
+    return sum(len(piece.data) for version in versions if (piece := version.block or version.inline))
 
 
 def _split_by_size(entries: Sequence[SharedEntry]) -> Iterator[list[SharedEntry]]:

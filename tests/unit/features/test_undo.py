@@ -563,7 +563,7 @@ async def test_region_that_lacks_the_earlier_version_receives_the_data(tmp_path)
 
 @pytest.mark.slow
 async def test_undo_without_versioning_keeps_another_regions_conditional_write(tmp_path, monkeypatch):
-    monkeypatch.setattr("dwd.regions.conditional.writer.GRACE_SECONDS", 0)
+    monkeypatch.setattr("dwd.regions.conditional.decider.GRACE_SECONDS", 0)
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = world.sites
         await write(eu, OTHER, BUCKET, taken=b"good", undone=b"good")

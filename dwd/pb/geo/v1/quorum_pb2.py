@@ -22,24 +22,28 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.geo.v1 import offers_pb2 as dwd_dot_geo_dot_v1_dot_offers__pb2
+from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 from dwd.pb.meta.v1 import shared_pb2 as dwd_dot_meta_dot_v1_dot_shared__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/geo/v1/quorum.proto\x12\ndwd.geo.v1\x1a\x18\x64wd/meta/v1/shared.proto\"6\n\x0b\x41skKeyState\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\"O\n\nAskToCarry\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"u\n\x11ReservationAnswer\x12\x0f\n\x07granted\x18\x01 \x01(\x03\x12)\n\x07missing\x18\x02 \x03(\x0b\x32\x18.dwd.meta.v1.SharedEntry\x12$\n\x05rival\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.Register\"\x87\x01\n\x0c\x41skToReserve\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\x12*\n\x05state\x18\x02 \x01(\x0b\x32\x1b.dwd.meta.v1.KeyStateAnswer\x12\x11\n\tis_wanted\x18\x03 \x01(\x08\x12\x0f\n\x07settled\x18\x04 \x01(\x03\"D\n\tAskHolder\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\x12\x0e\n\x06revoke\x18\x02 \x01(\x03\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/geo/v1/quorum.proto\x12\ndwd.geo.v1\x1a\x17\x64wd/geo/v1/offers.proto\x1a\x17\x64wd/meta/v1/shard.proto\x1a\x18\x64wd/meta/v1/shared.proto\"6\n\x0b\x41skKeyState\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\"O\n\nAskToCarry\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x10\n\x08identity\x18\x02 \x01(\x03\x12\x1f\n\x04slot\x18\x03 \x01(\x0b\x32\x11.dwd.meta.v1.Slot\"]\n\tKeyReport\x12*\n\x05state\x18\x01 \x01(\x0b\x32\x1b.dwd.meta.v1.KeyStateAnswer\x12$\n\x07offered\x18\x02 \x03(\x0b\x32\x13.dwd.geo.v1.Offered\"\x9c\x01\n\x11ReservationAnswer\x12%\n\x06report\x18\x01 \x01(\x0b\x32\x15.dwd.geo.v1.KeyReport\x12.\n\x07granted\x18\x02 \x01(\x0b\x32\x18.dwd.meta.v1.ReservationH\x00\x88\x01\x01\x12$\n\x05rival\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.RegisterB\n\n\x08_granted\"\xb1\x01\n\x0c\x41skToReserve\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\x12*\n\x05state\x18\x02 \x01(\x0b\x32\x1b.dwd.meta.v1.KeyStateAnswer\x12\r\n\x05holds\x18\x03 \x01(\x08\x12\x0f\n\x07settled\x18\x04 \x01(\x03\x12,\n\tcondition\x18\x05 \x01(\x0b\x32\x19.dwd.meta.v1.Precondition\"\x87\x01\n\tAskHolder\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.dwd.meta.v1.GetKeyState\x12*\n\x05state\x18\x02 \x01(\x0b\x32\x1b.dwd.meta.v1.KeyStateAnswer\x12%\n\x06\x65nding\x18\x03 \x01(\x0b\x32\x15.dwd.meta.v1.Registerb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.geo.v1.quorum_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_ASKKEYSTATE']._serialized_start=65
-  _globals['_ASKKEYSTATE']._serialized_end=119
-  _globals['_ASKTOCARRY']._serialized_start=121
-  _globals['_ASKTOCARRY']._serialized_end=200
-  _globals['_RESERVATIONANSWER']._serialized_start=202
-  _globals['_RESERVATIONANSWER']._serialized_end=319
-  _globals['_ASKTORESERVE']._serialized_start=322
-  _globals['_ASKTORESERVE']._serialized_end=457
-  _globals['_ASKHOLDER']._serialized_start=459
-  _globals['_ASKHOLDER']._serialized_end=527
+  _globals['_ASKKEYSTATE']._serialized_start=115
+  _globals['_ASKKEYSTATE']._serialized_end=169
+  _globals['_ASKTOCARRY']._serialized_start=171
+  _globals['_ASKTOCARRY']._serialized_end=250
+  _globals['_KEYREPORT']._serialized_start=252
+  _globals['_KEYREPORT']._serialized_end=345
+  _globals['_RESERVATIONANSWER']._serialized_start=348
+  _globals['_RESERVATIONANSWER']._serialized_end=504
+  _globals['_ASKTORESERVE']._serialized_start=507
+  _globals['_ASKTORESERVE']._serialized_end=684
+  _globals['_ASKHOLDER']._serialized_start=687
+  _globals['_ASKHOLDER']._serialized_end=822
 # @@protoc_insertion_point(module_scope)

@@ -6,6 +6,8 @@ dataclasses of dwd.regions.replication.quorum and dwd.regions.conditional.messag
 """
 
 from collections import abc as _abc
+from dwd.pb.geo.v1 import offers_pb2 as _offers_pb2
+from dwd.pb.meta.v1 import shard_pb2 as _shard_pb2
 from dwd.pb.meta.v1 import shared_pb2 as _shared_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
@@ -68,29 +70,56 @@ class AskToCarry(_message.Message):
 Global___AskToCarry: _TypeAlias = AskToCarry  # noqa: Y015
 
 @_typing.final
+class KeyReport(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    STATE_FIELD_NUMBER: _builtins.int
+    OFFERED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def state(self) -> _shared_pb2.KeyStateAnswer: ...
+    @_builtins.property
+    def offered(self) -> _containers.RepeatedCompositeFieldContainer[_offers_pb2.Offered]: ...
+    def __init__(
+        self,
+        *,
+        state: _shared_pb2.KeyStateAnswer | None = ...,
+        offered: _abc.Iterable[_offers_pb2.Offered] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["state", b"state"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["offered", b"offered", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeyReport: _TypeAlias = KeyReport  # noqa: Y015
+
+@_typing.final
 class ReservationAnswer(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    REPORT_FIELD_NUMBER: _builtins.int
     GRANTED_FIELD_NUMBER: _builtins.int
-    MISSING_FIELD_NUMBER: _builtins.int
     RIVAL_FIELD_NUMBER: _builtins.int
-    granted: _builtins.int
     @_builtins.property
-    def missing(self) -> _containers.RepeatedCompositeFieldContainer[_shared_pb2.SharedEntry]: ...
+    def report(self) -> Global___KeyReport: ...
+    @_builtins.property
+    def granted(self) -> _shard_pb2.Reservation: ...
     @_builtins.property
     def rival(self) -> _shared_pb2.Register: ...
     def __init__(
         self,
         *,
-        granted: _builtins.int = ...,
-        missing: _abc.Iterable[_shared_pb2.SharedEntry] | None = ...,
+        report: Global___KeyReport | None = ...,
+        granted: _shard_pb2.Reservation | None = ...,
         rival: _shared_pb2.Register | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["rival", b"rival"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_granted", b"_granted", "granted", b"granted", "report", b"report", "rival", b"rival"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["granted", b"granted", "missing", b"missing", "rival", b"rival"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_granted", b"_granted", "granted", b"granted", "report", b"report", "rival", b"rival"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__granted: _TypeAlias = _typing.Literal["granted"]  # noqa: Y015
+    _WhichOneofArgType__granted: _TypeAlias = _typing.Literal["_granted", b"_granted"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__granted) -> _WhichOneofReturnType__granted | None: ...
 
 Global___ReservationAnswer: _TypeAlias = ReservationAnswer  # noqa: Y015
 
@@ -100,25 +129,29 @@ class AskToReserve(_message.Message):
 
     QUERY_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
-    IS_WANTED_FIELD_NUMBER: _builtins.int
+    HOLDS_FIELD_NUMBER: _builtins.int
     SETTLED_FIELD_NUMBER: _builtins.int
-    is_wanted: _builtins.bool
+    CONDITION_FIELD_NUMBER: _builtins.int
+    holds: _builtins.bool
     settled: _builtins.int
     @_builtins.property
     def query(self) -> _shared_pb2.GetKeyState: ...
     @_builtins.property
     def state(self) -> _shared_pb2.KeyStateAnswer: ...
+    @_builtins.property
+    def condition(self) -> _shard_pb2.Precondition: ...
     def __init__(
         self,
         *,
         query: _shared_pb2.GetKeyState | None = ...,
         state: _shared_pb2.KeyStateAnswer | None = ...,
-        is_wanted: _builtins.bool = ...,
+        holds: _builtins.bool = ...,
         settled: _builtins.int = ...,
+        condition: _shard_pb2.Precondition | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["query", b"query", "state", b"state"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["condition", b"condition", "query", b"query", "state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_wanted", b"is_wanted", "query", b"query", "settled", b"settled", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["condition", b"condition", "holds", b"holds", "query", b"query", "settled", b"settled", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -129,19 +162,24 @@ class AskHolder(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     QUERY_FIELD_NUMBER: _builtins.int
-    REVOKE_FIELD_NUMBER: _builtins.int
-    revoke: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    ENDING_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def query(self) -> _shared_pb2.GetKeyState: ...
+    @_builtins.property
+    def state(self) -> _shared_pb2.KeyStateAnswer: ...
+    @_builtins.property
+    def ending(self) -> _shared_pb2.Register: ...
     def __init__(
         self,
         *,
         query: _shared_pb2.GetKeyState | None = ...,
-        revoke: _builtins.int = ...,
+        state: _shared_pb2.KeyStateAnswer | None = ...,
+        ending: _shared_pb2.Register | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["query", b"query"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["ending", b"ending", "query", b"query", "state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["query", b"query", "revoke", b"revoke"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ending", b"ending", "query", b"query", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

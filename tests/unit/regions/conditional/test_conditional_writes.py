@@ -24,6 +24,7 @@ from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.replication.commands import ReserveKey
 from dwd.meta.core.shard.replication.conflict_commands import ConflictsPage, Keep
 from dwd.objects.values import ObjectHeaders, Precondition, Sighting
+from dwd.regions.conditional import decider as deciding
 from dwd.regions.conditional import writer
 from dwd.regions.conditional.core.role import find_decider
 from dwd.regions.conditional.messages import AskHolder, AskToReserve
@@ -32,6 +33,7 @@ from dwd.regions.conflicts.resolution import OpenConflict
 from dwd.regions.conflicts.strategies import plan_resolution
 from dwd.regions.conflicts.worker import Resolver
 from dwd.regions.membership.ports import UNKNOWN_METHOD
+from dwd.regions.replication.object_replicator import DELEGATED_BYTES_MIN
 from dwd.regions.replication.quorum import AskToCarry
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import SHARD, soon
@@ -154,7 +156,7 @@ async def test_a_stalled_write_cannot_commit_after_its_reservation_was_revoked(t
             await free.wait()
         return await keyed(command, **more)
 
-    with patch.object(us.meta, "keyed", stall), patch.object(writer, "GRACE_SECONDS", 0):
+    with patch.object(us.meta, "keyed", stall), patch.object(deciding, "GRACE_SECONDS", 0):
         async with asyncio.TaskGroup() as tasks:
             late = tasks.create_task(outcome(us.put("k", b"us", precondition=ABSENT)))
             await stalled.wait()
@@ -165,7 +167,7 @@ async def test_a_stalled_write_cannot_commit_after_its_reservation_was_revoked(t
 
 async def test_a_loser_gets_412_even_if_the_winners_bytes_cannot_be_fetched(three: World) -> None:
     eu, us, _ = three.sites
-    await eu.put("k", b"1")
+    await eu.put("k", os.urandom(DELEGATED_BYTES_MIN))
     hold_objects(three, "eu")
     assert await outcome(us.put("k", b"2", precondition=ABSENT)) == "objects.precondition_failed"
 
@@ -359,3 +361,81 @@ async def test_writers_that_take_turns_need_one_round_trip_each(world: World, ve
         assert list_requests(world) == [AskToReserve] * (site is us)
         condition = Precondition(if_match=(written.etag,))
         await world.converge()
+
+
+@pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.ENABLED])
+@pytest.mark.parametrize("size", [100, 200_000])
+async def test_region_that_lacks_the_latest_change_needs_one_round_trip(
+    world: World, versioning: Versioning, size: int
+) -> None:
+    """The steps are those of a lock file, and of a state file."""
+    await use_versioning(world, versioning)
+    hold_objects(world, "eu", "us")
+    eu, us, _ = world.sites
+
+    async def check(site: Site, key: str, condition: Precondition, expected: str) -> None:
+        world.wires.carried.clear()
+        assert await outcome(site.put(key, b"second", precondition=condition)) == expected
+        assert list_requests(world) == [AskToReserve if site is us else AskHolder]
+
+    for first, second in ((eu, us), (us, eu)):
+        content, name = os.urandom(size), first.region.name
+        await first.put(f"{name}/held", content, precondition=ABSENT)
+        await check(second, f"{name}/held", ABSENT, "objects.precondition_failed")
+        assert await second.get(f"{name}/held") == content
+
+        await first.put(f"{name}/released", content, precondition=ABSENT)
+        await first.delete(f"{name}/released")
+        await check(second, f"{name}/released", ABSENT, "ok")
+
+        written = await first.put(f"{name}/state", content, precondition=ABSENT)
+        await check(second, f"{name}/state", Precondition(if_match=(written.etag,)), "ok")
+        assert await second.get(f"{name}/state") == b"second"
+    hold_objects(world)
+    await world.converge()
+    assert await list_conflicts(eu) == []
+
+
+@pytest.mark.parametrize("holder", [0, 1])
+async def test_loser_of_a_close_race_needs_one_round_trip(world: World, holder: int) -> None:
+    winner, loser = world.sites[holder], world.sites[1 - holder]
+    hold_objects(world, "eu", "us")
+    reserved, keyed = asyncio.Event(), winner.meta.keyed
+
+    async def commit_late(command: Any, **more: Any) -> Any:
+        if isinstance(command, PutObject):
+            world.wires.carried.clear()
+            reserved.set()
+            await asyncio.sleep(5 * deciding.LOOK_SECONDS)
+        return await keyed(command, **more)
+
+    with patch.object(winner.meta, "keyed", commit_late), patch.object(deciding, "GRACE_SECONDS", 5):
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(winner.put("k", b"winner", precondition=ABSENT))
+            await reserved.wait()
+            assert await outcome(loser.put("k", b"loser", precondition=ABSENT)) == "objects.precondition_failed"
+    assert (len(list_requests(world)), await loser.get("k")) == (1, b"winner")
+
+
+async def test_only_a_large_winner_or_a_third_region_adds_round_trips(three: World) -> None:
+    eu, us, ap = three.sites
+    hold_objects(three, "eu", "ap")
+    await eu.put("large", os.urandom(DELEGATED_BYTES_MIN), precondition=ABSENT)
+    written = await ap.put("third", b"1", precondition=ABSENT)
+    three.wires.carried.clear()
+    assert await outcome(us.put("large", b"2", precondition=ABSENT)) == "objects.precondition_failed"
+    assert list_requests(three) == [AskToReserve, AskToCarry]
+    three.wires.carried.clear()
+    await us.put("third", b"2", precondition=Precondition(if_match=(written.etag,)))
+    assert list_requests(three) == [AskToReserve, AskHolder, AskToReserve]
+
+
+async def test_write_sees_the_older_version_that_a_missing_deletion_uncovers(world: World) -> None:
+    eu, us, _ = world.sites
+    await use_versioning(world, Versioning.ENABLED)
+    hold_objects(world, "eu")
+    older = await eu.put("k", b"older")
+    newer = await eu.put("k", b"newer")
+    assert await outcome(us.put("k", b"us", precondition=ABSENT)) == "objects.precondition_failed"
+    await eu.objects.delete_version(USER, BUCKET, "k", newer.version, deadline=soon())
+    assert await outcome(us.put("k", b"us", precondition=Precondition(if_match=(older.etag,)))) == "ok"

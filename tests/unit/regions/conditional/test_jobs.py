@@ -19,7 +19,7 @@ from dwd.objects.restore_steps import apply_step
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import Precondition
-from dwd.regions.conditional import writer
+from dwd.regions.conditional import decider
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 
@@ -93,7 +93,7 @@ async def test_stalled_restore_cannot_commit_after_a_client_has_taken_its_reserv
             await free.wait()
         return await keyed(command, **more)
 
-    with patch.object(eu.meta, "keyed", stall), patch.object(writer, "GRACE_SECONDS", 0):
+    with patch.object(eu.meta, "keyed", stall), patch.object(decider, "GRACE_SECONDS", 0):
         async with asyncio.TaskGroup() as tasks:
             late = tasks.create_task(restore(eu, step))
             await stalled.wait()
