@@ -181,6 +181,7 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         **SHARD,
         "at": "The first key of the upper half: bucket, NUL and key, in hex.",
     },
+    "trash.erase": {},
     "trash.purge": TRASH,
     "trash.restore": {
         **TRASH,

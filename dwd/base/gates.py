@@ -25,6 +25,7 @@ RESTORE_NOTICES = _gate(23, "A region tells the others which buckets it restores
 LOSS_TRACKERS = _gate(23, "Deletions stay tracked after a restore that ended with a loss.")
 OWNER_GRANTS = _gate(23, "Creating a bucket gives no rights to it beyond the creator's policies.")
 KEPT_COPIES = _gate(23, "A region that an S3 request removes from a bucket keeps its copies.")
+TRASH_ERASURE = _gate(23, "The bytes of purged objects leave the disks after a week.")
 TRASH_WEIGHTS = _gate(23, "The space of an entry in the trash is judged by all of its blocks.")
 THINNED_STATES = _gate(23, "The trash records where it has dropped states of an often rewritten key.")
 USER_RESTORES = _gate(23, "A job can restore a folder with the rights of the user who started it.")

@@ -7,14 +7,14 @@ from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
-from dwd.meta.core.control.backup_rules import DERIVED, HISTORY
+from dwd.meta.core.control.backup_rules import DERIVED, HISTORY, TEMPORARY
 from dwd.runtime.pacing import PACE_FULL
 
 OWN_KINDS = (
     Kind(
         name="trash_space",
         title="Emptied buckets and the space of the trash",
-        records={"trash.emptied": HISTORY, "node.reclaimable": DERIVED},
+        records={"trash.emptied": HISTORY, "trash.purged": TEMPORARY, "node.reclaimable": DERIVED},
     ),
 )
 
@@ -30,14 +30,16 @@ FEATURE = Feature(
         ),
     ),
     jobs=(
+        JobSpec("trash.erase", ADMINS, "dwd.features.trash.erase_job:job_kinds"),
         JobSpec("trash.purge", ADMINS, "dwd.features.trash.purge_job:job_kinds", costly_plan=True),
         JobSpec("trash.restore", RUNNING, "dwd.features.trash.restore_job:job_kinds", costly_plan=True),
     ),
     workers=(
         WorkerSpec("trash.space", "dwd.features.trash.space_worker:build_workers", pace=PACE_FULL),
         WorkerSpec("trash.emptied", "dwd.features.trash.emptied_worker:build_workers"),
+        WorkerSpec("trash.erase", "dwd.features.trash.erase_job:build_workers"),
     ),
-    admin_only=("trash.period", "trash.emptied"),
+    admin_only=("trash.period", "trash.emptied", "trash.erase"),
     audited_arguments="bucket_id entry exact replace since",
     extensions=(
         CONSOLE_PAGES.add("dwd.features.trash.pages:PAGES"),

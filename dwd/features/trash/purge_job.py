@@ -4,17 +4,28 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
+from dwd.base import gates
 from dwd.base.clock import Clock
-from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.errors import NotFound
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import format_time
 from dwd.features.context import FeatureContext
-from dwd.features.trash.selection import Selection, format_entries
+from dwd.features.trash.erase_job import PurgeRecords
+from dwd.features.trash.selection import PAGE_ENTRIES, Selection, format_entries
 from dwd.meta.client import MetaClient
-from dwd.meta.core.shard.trash.commands import DropTrash
+from dwd.meta.core.shard.trash.commands import DropTrash, LocateTrashed, TrashEntry
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
+from dwd.objects.bulk_delete.core.spec import DeleteSpec
+from dwd.objects.bulk_delete.erasure import iter_blocks
+from dwd.objects.bulk_delete.listing import Listing
+from dwd.runtime.concurrency import for_each_concurrent
+
+LOOKS_AT_ONCE = 32
 
 
 @dataclass(slots=True)
@@ -57,6 +68,8 @@ class PurgeKind:
         selection, is_resumed = Selection(self._meta, self._clock, job.arguments), bool(job.cursor)
         progress = from_json(_Progress, job.cursor) if is_resumed else _Progress(await selection.read_shard_time(job))
         await job.report(cursor=to_json(progress), flush=True)
+        if self._meta.version(CONTROL_GROUP) >= gates.TRASH_ERASURE:
+            await PurgeRecords(self._meta, self._clock).add(await self._find_owners(job, selection), job)
         # 0 is every bucket of the name. Taken one by one, each command would scan the others' entries again.
         for created in json.loads(job.plan.details) if "bucket_id" in job.arguments else (0,):
             command = DropTrash(
@@ -82,3 +95,24 @@ class PurgeKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Has nothing to clean up."""
+
+    async def _find_owners(self, job: RunningJob, selection: Selection) -> set[str]:
+        """Returns the buckets under whose names the entries' bytes are stored. A copy shares its source's blocks."""
+        spec = DeleteSpec(bucket=selection.bucket, prefix=selection.prefix, all_versions=True, pace=0)
+        listing, owners = Listing(meta=self._meta, clock=self._clock, spec=spec), {selection.bucket}
+
+        async def add_owners(created: Stamp, entry: TrashEntry) -> None:
+            query = LocateTrashed(bucket=selection.bucket, key=entry.object.key, created=created, entry=entry.id)
+            with suppress(NotFound):  # it has expired meanwhile
+                async for blocks in iter_blocks(listing, entry.object, query):
+                    owners.update(placed.owned.bucket for placed in blocks)
+
+        for created in json.loads(job.plan.details):
+            after, more = None, True
+            while more:
+                page = await selection.read_page(created, after, PAGE_ENTRIES)
+                stored = [entry for entry in page.entries if entry.object.size and entry.object.inline_bytes < 0]
+                await for_each_concurrent(stored, partial(add_owners, created), at_once=LOOKS_AT_ONCE)
+                await job.report()
+                after, more = page.next, page.next is not None
+        return owners

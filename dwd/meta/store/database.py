@@ -180,6 +180,7 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
         "wal_autocheckpoint = 0",
         f"journal_size_limit = {WAL_BYTES_KEPT}",
         f"cache_size = -{WRITER_CACHE_KIB}",
+        "secure_delete = ON",  # purged objects must not stay in free pages
         "foreign_keys = OFF",
         "trusted_schema = OFF",
         "temp_store = MEMORY",

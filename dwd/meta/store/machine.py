@@ -200,7 +200,8 @@ class SqliteMachine:
     def checkpoint(self) -> LogIndex | None:
         """Checkpoints the WAL. Returns the applied index if it is now durable, or else None."""
         self._require_undamaged()
-        return self._position.index if self._open.checkpointer.run() else None
+        # Truncating drops the old pages of deleted rows, which a quiet group would never overwrite.
+        return self._position.index if self._open.checkpointer.run(truncate=True) else None
 
     @contextmanager
     def borrow_connection(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:

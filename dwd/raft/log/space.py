@@ -9,7 +9,7 @@ import math
 from collections.abc import Mapping, Sequence
 
 from dwd.base.ids import stamp_ms
-from dwd.base.units import MIB
+from dwd.base.units import DAY_MS, MIB
 from dwd.raft.core.types import Entry
 from dwd.raft.log.bounds import LogSegments
 from dwd.raft.log.index import GroupIndex
@@ -26,10 +26,10 @@ SPARE_SHARE_MAX = 0.9
 
 The rest is for what is written between two measurements of the disk.
 """
-KEPT_MS = 86_400_000
-"""How long a segment is kept after its last entry was written.
+OPEN_MS, KEPT_MS = DAY_MS, 2 * DAY_MS
+"""How long after its first entry a segment is appended to, and how long it is kept.
 
-Without this limit, rarely written groups would retain old segments until the log reached its byte budget.
+Without these limits, a quiet node would retain deleted data until the log reached its byte budget.
 """
 
 
@@ -45,19 +45,25 @@ class LogSpace:
     def __init__(self, policy: LogSegments, appender: Appender, sizes: Mapping[int, int], budget_bytes: int) -> None:
         self._policy, self._appender, self._budget_bytes = policy, appender, budget_bytes
         self._sizes = dict(sizes)
-        self._written_ms: dict[int, int] = {}
+        self._begun_ms: dict[int, int] = {}
+        self._newest_ms = 0
         self._free_bytes: int | None = None
         self.reserved_bytes = math.inf
 
     def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
-        for segment in self._sizes:
-            if (last := index.find_last_index_in(segment)) >= index.first:
+        first = index.first
+        for segment in sorted(self._sizes):
+            if (last := index.find_last_index_in(segment)) >= first:
+                self.record_entry_time(segment, entries[first - index.first])
                 self.record_entry_time(segment, entries[last - index.first])
+                first = last + 1
 
     def record_entry_time(self, segment: int, entry: Entry) -> None:
-        """Advances the segment's last write time to the entry's timestamp, if that is later."""
-        self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
+        """Dates the segment by its oldest entry, and advances the log's time to the newest."""
+        if unix_ms := stamp_ms(entry.stamp):
+            self._begun_ms[segment] = min(unix_ms, self._begun_ms.get(segment, unix_ms))
+            self._newest_ms = max(unix_ms, self._newest_ms)
 
     def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
@@ -75,10 +81,10 @@ class LogSpace:
         return total <= FREE_SHARE_MAX * room or (is_retry and total <= SPARE_SHARE_MAX * (room - self.reserved_bytes))
 
     def record_written(self, last: Position) -> None:
-        """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""
+        """Updates a segment's size after a durable write whose final frame is at `last`. Seals a full or old one."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
-        if end >= size:
+        if end >= size or self._begun_ms.get(last.segment, math.inf) < self._newest_ms - OPEN_MS:
             self._appender.seal(last.segment)
 
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:
@@ -91,12 +97,12 @@ class LogSpace:
         if size < self._policy.segment_bytes:
             budget = min(budget, SMALL_SEGMENTS_MAX * size)
         self._sizes = {segment: self._sizes.get(segment, size) for segment in segments}
-        self._written_ms = {segment: self._written_ms.get(segment, 0) for segment in segments}
-        expired_ms = max(self._written_ms.values(), default=0) - KEPT_MS
+        self._begun_ms = {segment: begun for segment, begun in self._begun_ms.items() if segment in self._sizes}
+        expired_ms = self._newest_ms - KEPT_MS
         total, last = sum(self._sizes.values()), 0
         target = budget // 2 if total > budget else budget
         for segment in segments[:-1]:
-            if total <= target and self._written_ms[segment] >= expired_ms:
+            if total <= target and self._begun_ms.get(segment, 0) >= expired_ms:
                 break
             total, last = total - self._sizes[segment], segment
         return last

@@ -20,11 +20,11 @@ from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
 from dwd.cluster.decommission import device_retire
 from dwd.cluster.decommission.downloads import wait_for_downloads
-from dwd.features.compliance.classification.disposal.erasure import wait_for_collector
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.shard.commands import Expired, ExpireVersions
 from dwd.meta.workers.upkeep import UpkeepWorker
 from dwd.objects import read
+from dwd.objects.bulk_delete.erasure import wait_for_collector
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.memory_budgets import NARROW_BYTES, DownloadBudget
 from dwd.objects.values import CompletedPart, ObjectHeaders

@@ -280,7 +280,7 @@ async def test_unwritten_space_is_returned_when_the_log_opens_on_a_full_disk() -
     await log.close()
 
 
-async def test_quiet_group_must_compact_when_its_segment_is_a_day_old() -> None:
+async def test_quiet_group_must_compact_when_its_segment_is_two_days_old() -> None:
     def write_at(hour: int, group: int, index: int) -> LogWrite:
         write = entries(group, index, 1, size=30 * KIB)
         return replace(write, entries=(replace(write.entries[0], stamp=stamp_from_unix_ms(hour * 3_600_000)),))
@@ -290,10 +290,22 @@ async def test_quiet_group_must_compact_when_its_segment_is_a_day_old() -> None:
     await log.write([write_at(100, 1, 1)])
     await log.close()
     log = await bench.open()
-    await log.write([write_at(123, BUSY, 1)])
+    await log.write([write_at(147, BUSY, 1)])
     assert not log.pinning()
-    await log.write([write_at(125, BUSY, 2)])
+    await log.write([write_at(149, BUSY, 2)])
     assert log.pinning() == (1,)
+    await log.close()
+
+
+async def test_quiet_log_ends_an_old_segment_although_it_is_not_full() -> None:
+    bench = Bench()
+    log = await bench.open()
+    for index, hour in enumerate((100, 101, 149, 149), start=1):
+        assert not log.pinning()
+        write = entries(1, index, 1, size=10)
+        stamp = stamp_from_unix_ms(hour * 3_600_000)
+        await log.write([replace(write, entries=(replace(write.entries[0], stamp=stamp),))])
+    assert (log.pinning(), log.last_pinned(1)) == ((1,), 3)
     await log.close()
 
 

@@ -9,22 +9,23 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import compress
 
 from dwd.base.blocks import is_remote_tier_profile
-from dwd.base.errors import Busy, Conflict, NotFound
+from dwd.base.errors import Busy, Conflict
 from dwd.base.formats.classification import CLASSIFICATION, Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.features.compliance.classification.disposal.arguments import Disposal
-from dwd.features.compliance.classification.disposal.erasure import find_original_block_ids
-from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, BlocksAnswer, GetBlocks, GetObject, ObjectAnswer
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetObject
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
 from dwd.meta.core.shard.trash.commands import LocateTrashed, TrashEntry
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
+from dwd.objects.bulk_delete.erasure import find_original_block_ids, iter_blocks
 from dwd.objects.bulk_delete.listing import Listing, Page
 from dwd.objects.context import collect_yielding
 from dwd.runtime.concurrency import for_each_concurrent
@@ -299,33 +300,16 @@ class Stock:
         self, rows: Sequence[ObjectRow], queries: Sequence[GetObject | LocateTrashed], room: int
     ) -> _Locations:
         """Finds the blocks of these object versions, and stops once it has found more than `room` blocks."""
-        meta, soon = self._listing.meta, self._listing.soon
         locations = _Locations()
 
         async def locate(index: int) -> None:
             if len(locations.blocks) > room:
                 return
-            row = rows[index]
-            first: ObjectAnswer | BlocksAnswer = await meta.read_key(
-                row.bucket, row.key, queries[index], deadline=soon()
-            )
-            placed, more = first.blocks, first.more
-            locations.add(placed)
-            while more and len(locations.blocks) <= room:
-                rest = GetBlocks(
-                    bucket=row.bucket,
-                    key=row.key,
-                    manifest=row.manifest,
-                    offset=placed[-1].end,
-                    length=row.size - placed[-1].end,
-                    limit=QUERY_PAGE_MAX,
-                )
-                try:
-                    answer = await meta.read(rest, deadline=soon())
-                except NotFound:  # a client has deleted it meanwhile
-                    return
-                placed, more = answer.blocks, answer.more
-                locations.add(placed)
+            async with aclosing(iter_blocks(self._listing, rows[index], queries[index])) as pages:
+                async for placed in pages:
+                    locations.add(placed)
+                    if len(locations.blocks) > room:
+                        return
 
         await for_each_concurrent(
             (index for index, row in enumerate(rows) if row.inline_bytes < 0), locate, at_once=LOOKS_AT_ONCE

@@ -30,7 +30,7 @@ from dwd.features.audit.recording.ports import AuditLog
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.restore.core.spec import KIND as RESTORE_KIND
 from dwd.features.backup.restore.core.spec import parse_spec
-from dwd.features.compliance.classification.disposal import erasure, proof
+from dwd.features.compliance.classification.disposal import proof
 from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, parse_disposal
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
@@ -40,6 +40,7 @@ from dwd.meta.core.control.queries import NEWEST, GetJob, ListJobs
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteVersions, NamedVersion
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.objects.bulk_delete import erasure
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.job import require_bulk_deletable
 from dwd.objects.bulk_delete.listing import Listing, Page

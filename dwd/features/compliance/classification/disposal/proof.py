@@ -9,10 +9,10 @@ from dwd.base.ids import BlockId, DeviceId, hex_id
 from dwd.base.units import counted, join_first_few
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.topology import Topology
-from dwd.features.compliance.classification.disposal.erasure import shards_of
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
 from dwd.meta.core.shard.changelog.commands import GetHolds
 from dwd.meta.core.shard.queries import FindBlocks
+from dwd.objects.bulk_delete.erasure import shards_of
 from dwd.objects.bulk_delete.listing import Listing
 
 

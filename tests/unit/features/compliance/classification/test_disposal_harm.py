@@ -149,7 +149,7 @@ class Meta(TwoShards):
 @pytest.mark.sampled
 def test_certificate_is_true_when_the_runner_dies_or_sleeps_at_any_moment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.objects.bulk_delete.listing.PAGE", 2)
-    monkeypatch.setattr("dwd.features.compliance.classification.disposal.erasure.BLOCK_COPY_SECONDS_MAX", 0)
+    monkeypatch.setattr("dwd.objects.bulk_delete.erasure.BLOCK_COPY_SECONDS_MAX", 0)
     blocks, arguments = Blocks(), {"bucket": "bkt", "prefix": "old/", "reason": "done"}
     scenario = Scenario(
         kinds=blocks.kinds, kind=KIND, arguments=arguments, prepare=blocks.prepare, check=blocks.check, nodes=2

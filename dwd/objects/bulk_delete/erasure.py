@@ -1,4 +1,4 @@
-"""Erases the bytes that remain on disk after a disposal job has deleted objects.
+"""Erases the bytes that remain on disk after a disposal or a purge of the trash has deleted objects.
 
 There are two steps. The first rewrites bundles, which are blocks that several small objects share. The second makes the
 devices erase deleted data from their volume files.
@@ -10,10 +10,10 @@ workers whose code they reuse.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, StorageFailed
+from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound, StorageFailed
 from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.base.units import counted
@@ -22,10 +22,22 @@ from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.core.shard.bundles.commands import FindNames, NextDueBundle
-from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX, GcPage, GetCounts
+from dwd.meta.core.shard.commands import HoldFence
+from dwd.meta.core.shard.queries import (
+    FROM_THE_START,
+    QUERY_PAGE_MAX,
+    BlocksAnswer,
+    GcPage,
+    GetBlocks,
+    GetCounts,
+    GetObject,
+    ObjectAnswer,
+)
+from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
+from dwd.meta.core.shard.trash.commands import LocateTrashed
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.trash.buckets import is_block_of_deleted_bucket
 from dwd.objects.bulk_delete.listing import Listing
-from dwd.objects.bulk_delete.walk import read_latest_shard_time
 from dwd.runtime.concurrency import for_each_concurrent
 
 LOOK_SECONDS = 1.0
@@ -40,6 +52,29 @@ def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
     return sorted({group for owner in owners for group in listing.meta.holders(owner)})
 
 
+async def iter_blocks(
+    listing: Listing, row: ObjectRow, query: GetObject | LocateTrashed
+) -> AsyncGenerator[Sequence[PlacedBlock]]:
+    """Yields the blocks of a version or an entry of the trash, page by page. `query` asks for the first page."""
+    page: ObjectAnswer | BlocksAnswer = await listing.meta.read_key(row.bucket, row.key, query, deadline=listing.soon())
+    yield page.blocks
+    while page.more:
+        offset = page.blocks[-1].end
+        rest = GetBlocks(
+            bucket=row.bucket,
+            key=row.key,
+            manifest=row.manifest,
+            offset=offset,
+            length=row.size - offset,
+            limit=QUERY_PAGE_MAX,
+        )
+        try:
+            page = await listing.meta.read(rest, deadline=listing.soon())
+        except NotFound:  # a client has deleted it meanwhile
+            return
+        yield page.blocks
+
+
 async def find_original_block_ids(listing: Listing, owners: Sequence[str], blocks: Sequence[BlockId]) -> set[BlockId]:
     """Returns the original IDs of the blocks and bundle members that still exist in these buckets. Raises Busy."""
     names = set[BlockId]()
@@ -50,7 +85,14 @@ async def find_original_block_ids(listing: Listing, owners: Sequence[str], block
     return names
 
 
-async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRewriter, owners: Sequence[str]) -> None:
+async def rewrite_bundles(
+    job: RunningJob,
+    listing: Listing,
+    rewriter: BundleRewriter,
+    owners: Sequence[str],
+    *,
+    spares_deleted_buckets: bool = False,
+) -> None:
     """Rewrites each bundle of these buckets that contains deleted data. Raises Busy, and read and write errors."""
     meta = listing.meta
     newest = stamp_from_unix_ms(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
@@ -62,6 +104,9 @@ async def rewrite_bundles(job: RunningJob, listing: Listing, rewriter: BundleRew
                 bundle = (await meta.read_group(group, query, deadline=listing.soon())).bundle
                 if bundle is None or int.from_bytes(bundle.name[:8]) > newest:
                     break
+                if spares_deleted_buckets and is_block_of_deleted_bucket(meta.view, owner, bundle.name):
+                    after = bundle.name
+                    continue
                 if last is not None and last.name < bundle.name:
                     after = last.name
                 last, tries = bundle, tries + 1 if bundle == last else 0
@@ -87,9 +132,10 @@ async def wait_for_collector(
     A running read can pin a block, which delays its deletion. Blocks that are pinned by reads of buckets other than
     `owners` are not waited for.
     """
-    waiting = GcPage(before=Stamp(await read_latest_shard_time(job, listing) + 1), limit=QUERY_PAGE_MAX)
-    for group in shards_of(listing, owners):
-        query = waiting
+    shards = shards_of(listing, owners)
+    latest = max([(await job.shard(group, HoldFence())).stamp for group in shards], default=0)
+    for group in shards:
+        query = GcPage(before=Stamp(latest + 1), limit=QUERY_PAGE_MAX)
         while rows := (await listing.meta.read_group(group, query, deadline=listing.soon())).rows:
             blocks = tuple(row.stored.block for row in rows)
             if ask_pins is not None and await _release_pins(ask_pins, blocks, owners) == set(blocks):
