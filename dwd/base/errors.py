@@ -10,6 +10,7 @@ the exit codes of dwctl.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import ClassVar
 
 from dwd.base.card_numbers import mask_card_numbers
@@ -24,6 +25,8 @@ class DwError(Exception):
     """
 
     retryable: ClassVar[bool] = False
+    recheck: Callable[[], Awaitable[None]] | None = None
+    """A cheap call that raises while the cause lasts. A job tries it before repeating costly work. It is not sent."""
 
     def __init__(self, code: str, message: str, *, hint: str = "", **fields: FieldValue) -> None:
         self.code = code

@@ -211,7 +211,8 @@ class ConditionalWrites(Protocol):
         """Brings the keys up to date, and calls `commit` with their reservations, which its one command must carry.
 
         It calls `commit` again if that raises Conflict geo.reservation_lost. Besides the other errors of `commit`, it
-        raises Conflict objects.precondition_failed, and Unavailable geo.undecided if nothing was written.
+        raises Conflict objects.precondition_failed, and Unavailable geo.undecided if nothing was written. That error
+        has a `recheck`.
         """
         ...
 

@@ -385,9 +385,11 @@ class JobRunner:
 
         Raises non-retryable errors, LeaseLost, or job.no_progress once the retry time is used up.
         """
-        failures, before = 0, job.progress
+        failures, before, recheck = 0, job.progress, None
         while True:
             try:
+                if recheck is not None:
+                    await recheck()
                 return await act()
             except LeaseLost:
                 raise
@@ -397,7 +399,7 @@ class JobRunner:
                 if not error.retryable or is_fixed_limit_error(error):
                     raise
                 failures = 1 if job.progress != before else failures + 1
-                before = job.progress
+                before, recheck = job.progress, error.recheck
                 _log.info("retrying job step", job=job_name(job.id), kind=job.kind, error=str(error))
                 job.record_failure(error)
                 if may_give_up and not is_outage(error) and self._is_out_of_retries(job):

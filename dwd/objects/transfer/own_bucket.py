@@ -19,11 +19,14 @@ from dwd.objects.ports import ObjectReader, Objects
 from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Caller, Checksum, CompletedPart, ListRequest, ObjectHeaders, ObjectInfo, Precondition
+from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.files import Buffer
 
 CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 4 * KIB
 """The minimum local write rate that deadlines assume. Time spent waiting for the body does not count."""
+DELETIONS_AT_ONCE = 64
+"""Each deletion is conditional, and may wait for a round trip to the deciding region."""
 TRANSFER = Caller(user="", access_key="", admin=True)
 """The caller identity of transfer jobs, which may access every bucket on behalf of an operator."""
 _CODES = {
@@ -169,7 +172,8 @@ class OwnBucket:
 
     async def delete(self, objects: Sequence[RemoteObject]) -> tuple[Undeleted, ...]:
         undeleted = []
-        for entry in objects:
+
+        async def delete_one(entry: RemoteObject) -> None:
             await self.require_same()
             condition = Precondition(if_match=(entry.etag,)) if entry.etag else NO_CONDITION
             try:
@@ -178,6 +182,8 @@ class OwnBucket:
                 )
             except Conflict as error:
                 undeleted.append(Undeleted(key=entry.key, why=error.message))
+
+        await for_each_concurrent(objects, delete_one, at_once=min(len(objects), DELETIONS_AT_ONCE))
         return tuple(undeleted)
 
     async def begin_upload(self, key: str, *, headers: ObjectHeaders = NO_HEADERS) -> str:

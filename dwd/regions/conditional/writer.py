@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from functools import partial
 
 from dwd.base import backoff
@@ -46,6 +47,7 @@ KEYS_AT_ONCE = 64
 """How many keys of a job's batch are reserved together. They share their round trip and their Raft commits."""
 NO_RESERVATION = Reservation(dot=NO_DOT, base=NO_DOT)
 """Permits no write. The shard then answers with the condition's error, or with the receipt of a retried request."""
+_NEVER_HOLDS = Precondition(if_match=("*",), if_none_match=("*",))
 _NEVER_REVOKED = Stamp(DISPLACED)
 _ELSEWHERE = "geo.bucket_elsewhere"
 _FINAL = frozenset({"federation.unreachable", "geo.halted", "geo.refused"})
@@ -239,8 +241,22 @@ class _Request:
     def _make_undecided_error(self, why: str) -> Unavailable:
         decider = self._find_decider()
         where = f" in region {decider.name}" if decider else ""
-        return Unavailable(
+        error = Unavailable(
             "geo.undecided",
             f"nothing was written: conditional writes to bucket {self._row.name} are decided{where}, but {why}",
             hint="try again; if a region is lost, run `dwctl failover region NAME --unplanned`",
         )
+        error.recheck = partial(self._recheck, self._read_sharing())
+        return error
+
+    async def _recheck(self, sharing: object) -> None:
+        """Asks the same regions again, but reserves nothing. If the bucket has changed, they may no longer matter."""
+        if sharing == self._read_sharing():
+            self._condition, self._until = _NEVER_HOLDS, self._clock.monotonic() + ASK_SECONDS
+            self._is_beaten = False
+            with suppress(Conflict):
+                await self.reserve()
+
+    def _read_sharing(self) -> object:
+        view, name = self._meta.view, self._row.name
+        return view.bucket(name), view.replication(name), view.get_strong_config(name)

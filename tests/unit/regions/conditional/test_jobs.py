@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from pathlib import Path
-from unittest.mock import patch
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -13,15 +14,21 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.versions import Versioning
 from dwd.base.writers import CLUSTER
 from dwd.meta.jobs.core.retries import is_outage
+from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.bodies import GivenBody
+from dwd.objects.conditional import reserve_keys_and_commit
 from dwd.objects.restore_plan import Outcome, Scope, Step, preview
 from dwd.objects.restore_steps import apply_step
 from dwd.objects.transfer.copier import Copier
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import Precondition
-from dwd.regions.conditional import decider
+from dwd.regions.conditional import decider, writer
+from dwd.regions.conditional.messages import AskHolder, AskToReserve
+from tests.support.fakes.dr_node import add_dr_parts
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
+from tests.support.fakes.waiting import until
 
 ABSENT = Precondition(if_none_match=("*",))
 
@@ -117,3 +124,67 @@ async def test_import_or_mirror_neither_replaces_nor_deletes_the_clients_object(
         await Copier(source, bucket, passing=lambda _: asyncio.sleep(0), uploads={}).copy(await source.find("k"), None)
     assert [kept.key for kept in await bucket.delete([listed])] == ["stale"]
     assert (await read_everywhere(world), await us.get("stale")) == ({b"client"}, b"client")
+
+
+@pytest.mark.parametrize("away", ["eu", "ap"])
+async def test_job_copies_nothing_again_while_the_decider_or_the_last_writer_is_away(tmp_path: Path, away: str) -> None:
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        _, us, ap = world.sites
+        await us.objects.create_bucket(USER, "source", deadline=soon())
+        source, target = OwnBucket(us.objects, CLOCK, "source"), OwnBucket(us.objects, CLOCK, BUCKET)
+        await source.put("k", GivenBody(b"imported"))
+        row, copied, refused = ap.meta.view.bucket(BUCKET), AsyncMock(), []
+        await reserve_keys_and_commit(ap.node.context, row, ["k"], AsyncMock(), deadline=soon())
+
+        def refuse(asker, asked, request):
+            if (asker, asked) == ("us", away) and isinstance(request, AskToReserve | AskHolder):
+                refused.append(request)
+                raise Unavailable("federation.unreachable", f"region {away} does not answer")
+            return request
+
+        async def run(_job) -> None:
+            await Copier(source, target, passing=copied, uploads={}).copy(await source.find("k"), None)
+
+        plan = AsyncMock(return_value=JobPlan(steps=("copy",), lines=()))
+        kind = SimpleNamespace(name="test.copy", plan=plan, run=run, verify=AsyncMock(), cancelled=AsyncMock())
+        world.wires.meddle = refuse
+        with patch.object(JobRunner, "_compute_backoff", return_value=0.01):
+            async with add_dr_parts(us.node, tmp_path / "us", lambda _: (kind,), us.region.cluster) as node:
+                job = await node.start("test.copy")
+                await until(lambda: len(refused) >= 5)
+                assert copied.await_count == 1
+                world.wires.meddle = lambda _asker, _asked, request: request
+                assert not (await node.ended(job)).error
+        assert (copied.await_count, await us.get("k")) == (2, b"imported")
+
+
+async def count_round_trips(world: World, work: Coroutine[None, None, object]) -> int:
+    """Holds back the requests for reservations until KEYS_AT_ONCE are waiting, and returns how often that happened."""
+    links, rounds, waiting = world.wires.ends["us"], 0, []
+    ask = links.ask
+
+    async def ask_in_rounds(region, request, *, deadline):
+        if isinstance(request, AskToReserve):
+            waiting.append(released := asyncio.Event())
+            await released.wait()
+        return await ask(region, request, deadline=deadline)
+
+    with patch.object(links, "ask", ask_in_rounds):
+        async with asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(work)
+            while not running.done():
+                await until(lambda: running.done() or len(waiting) >= writer.KEYS_AT_ONCE)
+                rounds += bool(waiting)
+                while waiting:
+                    waiting.pop().set()
+    return rounds
+
+
+async def test_reservations_of_a_batch_and_a_mirrors_deletions_share_their_round_trips(world: World) -> None:
+    us, keys = world.sites[1], [f"k{number}" for number in range(2 * writer.KEYS_AT_ONCE)]
+    bucket, row = OwnBucket(us.objects, CLOCK, BUCKET), us.meta.view.bucket(BUCKET)
+    batch = reserve_keys_and_commit(us.node.context, row, keys, AsyncMock(), deadline=soon())
+    assert await count_round_trips(world, batch) == 2
+    await asyncio.gather(*(us.put(key, b"1") for key in keys))
+    listed = [entry async for page in bucket.pages() for entry in page]
+    assert await count_round_trips(world, bucket.delete(listed)) == 2

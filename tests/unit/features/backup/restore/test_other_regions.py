@@ -16,11 +16,14 @@ from dwd.base.regions import RegionState
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.restore import notices
+from dwd.features.backup.restore.version_writer import VersionWriter
+from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.restore_targets import ALL_BUCKETS, Lack, RestorePlace
 from dwd.objects.completeness import is_being_filled
 from dwd.objects.restores_port import NOT_HERE_YET, OBJECT_LOST
 from dwd.objects.values import ListRequest, Precondition
 from dwd.regions.accounts.messages import OfferAccounts
+from dwd.regions.conditional.messages import AskToReserve
 from dwd.regions.membership.core.config_changes import with_region
 from dwd.regions.replication import send_queues
 from dwd.regions.strong.reader import StrongReader
@@ -258,3 +261,29 @@ async def test_restore_keeps_a_conditional_write_that_has_not_arrived_from_anoth
     regions.is_held = False
     await await_notice(regions, [])
     assert (await eu.get("a"), await us.get("a"), await listed(us)) == (b"client", b"client", ["a", "b"])
+
+
+async def test_restore_downloads_nothing_again_while_the_deciding_region_is_away(site, regions, monkeypatch):
+    us, downloads, refused, write = regions.us, [], [], VersionWriter._write_versions
+
+    async def count_downloads(self, due, **options):
+        downloads.extend(due)
+        await write(self, due, **options)
+
+    def refuse(_asker, _asked, request):
+        if isinstance(request, AskToReserve):
+            refused.append(request)
+            raise Unavailable("federation.unreachable", "region eu does not answer")
+        return request
+
+    monkeypatch.setattr(VersionWriter, "_write_versions", count_downloads)
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.01)
+    await save(site, "a")
+    await us.attach(site)
+    regions.world.wires.meddle = refuse
+    job = await us.start(bucket="photos")
+    await until(lambda: len(refused) >= 5)
+    assert len(downloads) == 1
+    regions.world.wires.meddle = lambda _asker, _asked, request: request
+    await us.proof(job)
+    assert await us.get("a") == b"saved"
