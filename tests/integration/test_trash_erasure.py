@@ -23,9 +23,9 @@ def test_erasure_removes_purged_blocks_bundle_members_and_copies(make_cluster):
     purged = {"large": os.urandom(300_000), "small": os.urandom(20_000), "copy": os.urandom(300_000)}
     bodies = [*kept.items(), ("gone/large", purged["large"])]
     bodies.insert(30, ("gone/small", purged["small"]))
-    with ThreadPoolExecutor(16) as pool:  # concurrent writes share bundles
+    with ThreadPoolExecutor(10) as pool:  # concurrent writes share bundles
         list(pool.map(lambda pair: s3.put_object(Bucket="photos", Key=pair[0], Body=pair[1]), bodies))
-    cluster.dwctl("settings", "set", "trash.period", "0", "--bucket", "source", "--yes").good()
+    cluster.dwctl("settings", "set", "trash.period", "off", "--bucket", "source", "--yes").good()
     s3.put_object(Bucket="source", Key="original", Body=purged["copy"])
     s3.copy_object(Bucket="photos", Key="gone/copy", CopySource="source/original")
     s3.delete_object(Bucket="source", Key="original")
