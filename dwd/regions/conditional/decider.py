@@ -32,9 +32,9 @@ from dwd.regions.conditional.core.role import find_decider
 from dwd.regions.conditional.handover import Handover
 from dwd.regions.conditional.messages import AskHolder, AskToReserve, KeyReport, ReservationAnswer
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.levels import require_shared_bucket
 from dwd.regions.replication.object_replicator import ObjectReplicator
 from dwd.regions.replication.quorum import read_key_state
+from dwd.regions.replication.read_through_server import require_shared_bucket
 from dwd.regions.replication.receiver import find_entries
 from dwd.regions.replication.shard_config import require_holders
 
