@@ -21,8 +21,11 @@ from pathlib import Path
 import apsw
 
 from dwd.base.errors import Busy, NoSpace, StorageFailed
+from dwd.base.units import MIB
 from dwd.meta.store.database import PAGE_BYTES, size, translate_db_errors
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
+
+SMALL_WAL_BYTES = MIB // 4
 
 
 class Checkpointer:
@@ -63,6 +66,9 @@ class Checkpointer:
         self._wal_pages = self._pages_at_last_attempt = 0
         return True
 
+    def is_wal_large(self) -> bool:
+        return (_measure_file(self._wal) or 0) > SMALL_WAL_BYTES
+
     def limit_wal(self) -> None:
         """Truncates the WAL if it exceeds its size limit.
 
@@ -97,6 +103,7 @@ class Checkpointer:
             yield
         except NoSpace:
             require_undamaged()
+            self._connection.pragma("secure_delete", "FAST")  # zeroed pages take room in the WAL; vacuuming resets it
             with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
                 for path, size_before in ((self._wal, wal_size), (self._database, self._size_before_growth)):
                     if size_before is not None and size_before < path.stat().st_size:

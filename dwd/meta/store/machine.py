@@ -200,8 +200,9 @@ class SqliteMachine:
     def checkpoint(self) -> LogIndex | None:
         """Checkpoints the WAL. Returns the applied index if it is now durable, or else None."""
         self._require_undamaged()
-        # Truncating drops the old pages of deleted rows, which a quiet group would never overwrite.
-        return self._position.index if self._open.checkpointer.run(truncate=True) else None
+        checkpointer = self._open.checkpointer
+        # Vacuuming empties only a large WAL. A small one could keep the old pages of purged objects forever.
+        return self._position.index if checkpointer.run(truncate=not checkpointer.is_wal_large()) else None
 
     @contextmanager
     def borrow_connection(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:

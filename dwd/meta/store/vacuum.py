@@ -28,7 +28,6 @@ SEARCHED_PAGES_A_STEP = 2**25
 
 SQLite searches its free list once for each page that it releases. The longer the list, the fewer pages a step releases.
 """
-WAL_BYTES_KEPT = MIB // 4
 FREE_SHARE_KEPT = 0.1
 """The fraction of a database file that vacuuming leaves free for new rows, unless the disk is low on space."""
 REWRITE_BYTES_MAX = 256 * MIB
@@ -64,10 +63,12 @@ def vacuum(machine: SqliteMachine, *, urgent: bool, spare_bytes: int, vfs: str =
 def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -> VacuumResult | None:
     """Runs one vacuum step without replacing the file. Returns None if the database should be rewritten instead."""
     with machine.borrow_connection("vacuuming the database") as (connection, checkpointer):
+        if not urgent:
+            connection.pragma("secure_delete", "ON")
         size, free = database.size(connection), connection.pragma("freelist_count") * PAGE_BYTES
         excess = free - (0 if urgent else size * FREE_SHARE_KEPT)
         has_excess = excess >= PAGES_A_STEP * PAGE_BYTES
-        empties_wal = urgent or has_excess or Path(f"{machine.live.path}-wal").stat().st_size > WAL_BYTES_KEPT
+        empties_wal = urgent or has_excess or checkpointer.is_wal_large()
         if machine.mirrors or (empties_wal and not checkpointer.run(truncate=True)):
             return VacuumResult(reusable_bytes=free, is_postponed=True)
         if not has_excess:

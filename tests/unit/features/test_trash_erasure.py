@@ -17,6 +17,7 @@ from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.trash import erase_job
 from dwd.features.trash.erase_job import EraseKind, EraseStarter, PurgeRecords
 from dwd.features.trash.purge_job import PurgeKind
+from dwd.meta.store.vacuum import vacuum
 from dwd.objects.bulk_delete import erasure
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
@@ -71,7 +72,7 @@ async def test_erasure_starts_when_a_purge_is_due_and_repeats_until_every_device
 
 
 @pytest.mark.parametrize("size", [100, 12_000])
-async def test_purged_inline_data_is_in_no_file_of_the_database_after_a_checkpoint(store, size):
+async def test_purged_inline_data_is_in_no_file_of_the_database_after_maintenance(store, size):
     for key in ("before", "secret", "after"):
         await store.put(key, os.urandom(size))
     machine = store.meta._databases._machines[SHARD]
@@ -83,5 +84,6 @@ async def test_purged_inline_data_is_in_no_file_of_the_database_after_a_checkpoi
 
     assert is_on_disk()
     await purge(store, "secret")
+    vacuum(machine, urgent=False, spare_bytes=0)
     assert machine.checkpoint()
     assert not is_on_disk()

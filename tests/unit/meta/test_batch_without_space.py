@@ -201,3 +201,12 @@ def test_failed_allocation_is_a_full_disk_unless_the_disk_is_broken(shard: Shard
     with pytest.raises(StorageFailed) as raised:
         shard.machine.apply([shard.entry(put("late"), sequence=shard.sequence + 1)])
     assert raised.type is expected
+
+
+def test_delete_is_retried_without_zeroing_its_pages_when_they_do_not_fit(shard: Shard) -> None:
+    vacuum(shard.machine, urgent=True, spare_bytes=0)
+    shard.capacity = shard.measure_used() + len(BODY) // 2
+    entries = [shard.entry(DeleteObject(bucket="b", key="earlier", bucket_epoch=1), sequence=shard.sequence + 1)]
+    with pytest.raises(NoSpace):
+        shard.machine.apply(entries)
+    assert shard.machine.apply(entries)[0].existed
