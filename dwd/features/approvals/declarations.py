@@ -40,7 +40,7 @@ _JOBS = _split_names("""
 authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy cluster.verify device.drain
 device.undrain drill.run failover.leader failover.node failover.zone keyring.rotate node.drain node.replace node.undrain
 region.drain region.failback region.failover region.fence region.seed scrub shard.merge shard.move shard.split
-device.add device.replace node.restart upgrade.finalize upgrade.regions upgrade.roll upgrade.rollback
+trash.erase device.add device.replace node.restart upgrade.finalize upgrade.regions upgrade.roll upgrade.rollback
 """)
 
 _SETTINGS = _split_names("""

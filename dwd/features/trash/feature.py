@@ -3,7 +3,7 @@
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS
 from dwd.api.plugins.access import ADMINS, LIST_OBJECTS, READ, RUNNING
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec
+from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
@@ -37,7 +37,7 @@ FEATURE = Feature(
     workers=(
         WorkerSpec("trash.space", "dwd.features.trash.space_worker:build_workers", pace=PACE_FULL),
         WorkerSpec("trash.emptied", "dwd.features.trash.emptied_worker:build_workers"),
-        WorkerSpec("trash.erase", "dwd.features.trash.erase_job:build_workers"),
+        WorkerSpec("trash.erase", "dwd.features.trash.erase_job:build_workers", when=has_records("trash.purged")),
     ),
     admin_only=("trash.period", "trash.emptied", "trash.erase"),
     audited_arguments="bucket_id entry exact replace since",
