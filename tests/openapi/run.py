@@ -23,7 +23,8 @@ CHECKS = (
     "response_headers_conformance",
     "response_schema_conformance",
 )
-PASSES = {"writer": "--include-path-regex=/blobs", "admin": "--exclude-path-regex=/blobs"}
+PASSES = {"writer": "--include-path-regex=/blobs", "admin": "--exclude-path-regex=/blobs|/node/open"}
+"""Opening the node would restart it, and make it listen beyond loopback."""
 
 
 def main() -> None:
