@@ -156,6 +156,48 @@ jobs:
       - run: make setup && sudo env "PATH=$PATH" make claims SEED=${{ github.run_number }}00
         shell: bash -el {0}
 
+  published-suites:
+    # These tests skip elsewhere, because the repository does not hold others' suites.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    env:
+      GRAFANA_SCHEMAS: dist/grafana/jsonschema
+      JSON_SCHEMA_SUITE: dist/json-schema
+      TPC_DIR: dist/tpc
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: actions/checkout@v7
+        with:
+          repository: grafana/grafana-foundation-sdk
+          ref: cfcfbbb0cf17503b62364ee8bdd94d3706045167
+          path: dist/grafana
+          persist-credentials: false
+      - uses: actions/checkout@v7
+        with:
+          repository: json-schema-org/JSON-Schema-Test-Suite
+          ref: 8f7e745eaa5ff454a220ecfadcbb8630692ff240
+          path: dist/json-schema
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13" # for the generators of TPC data; the next Python becomes the default
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+      - run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends postgresql-common
+          sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y # Ubuntu has no PostgreSQL 15
+          sudo apt-get install --yes --no-install-recommends postgresql-15
+          python3.13 -m pip install --target dist/generators duckdb{,-extension-tpch,-extension-tpcds}==1.4.1
+          PYTHONPATH=dist/generators python3.13 tests/sql_corpus/tpc.py "$TPC_DIR"
+      - run: >-
+          make setup && .venv/bin/python -m pytest --thorough -rsfE -k "published_schemas or own_suite or tpc"
+          tests/unit/tools/test_dashboards.py tests/unit/base/validation/test_json_schema.py
+          tests/integration/test_sql_postgres_answers.py
+
   others:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
@@ -203,6 +245,8 @@ jobs:
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make --keep-going ${{ matrix.targets }}
         shell: bash -el {0}
+      - if: matrix.targets == 's3'
+        run: make fuzz-rest EXAMPLES=5 SEED=${{ github.run_number }}
       - if: matrix.targets == 's3'
         run: .venv/bin/python -m pytest --thorough -m campaign tests/integration/test_clients_behind_nginx.py
         shell: bash -el {0}

@@ -162,8 +162,12 @@ def test_longest_piece_is_short_whatever_the_schema_asks() -> None:
 @pytest.mark.skipif(not SUITE, reason="JSON_SCHEMA_SUITE names no checkout of JSON-Schema-Test-Suite")
 def test_standards_own_suite_agrees_in_all_that_is_offered() -> None:
     judged = 0
-    for file in sorted((Path(SUITE) / "tests/draft2020-12").glob("*.json")):
-        for group in json.loads(file.read_text()):
+    folder = Path(SUITE) / "validation/tests"
+    for file in sorted({*folder.glob("*.json")} - {*folder.glob("format-*")}):  # in 2020-12, formats only annotate
+        for group in json.loads(file.read_text())["tests"]:
+            dialects = group.get("compatibility", "3").split(",")[-1]  # the last range, such as 7 or <=2019
+            if not (dialects.endswith("2020") or (dialects.isdecimal() and int(dialects) < 2020)):
+                continue
             try:
                 made = schema(group["schema"])
             except InvalidArgument:
@@ -176,4 +180,4 @@ def test_standards_own_suite_agrees_in_all_that_is_offered() -> None:
                 except InvalidArgument:
                     fits = False
                 assert fits is case["valid"], (file.name, group["description"], case["description"])
-    assert judged > 900
+    assert judged > 800
