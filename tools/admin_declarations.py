@@ -75,6 +75,8 @@ def render_stubs(files: Sequence[FileDescriptorProto]) -> str:
     for file in files:
         stem = PurePath(file.name).stem
         stub, messages = SHORT_NAMES.get(stem, (stem, f"{stem}_pb"))
+        if len(file.service) > 1:
+            raise SystemExit(f"{file.name} has several services: give each a file, after which its stub is named")
         for service in file.service:
             imports += f"lazy from dwd.pb.admin.v1 import {stem}_pb2_grpc\n"
             attributes += f"    {messages} = _make_messages_property({stem!r})\n"

@@ -1289,7 +1289,7 @@ COMMENTS = {
     'dwd.admin.v1.MergedBucket': "A bucket from another region that is merged into this region's bucket.",
     'dwd.admin.v1.MergedBucket.differences': "The settings that differ from this region's bucket.",
     'dwd.admin.v1.MergedBucket.made_in': 'The region that created the bucket.',
-    'dwd.admin.v1.MethodAccess.Approval.APPROVAL_UNSPECIFIED': 'The method needs an assessor in dwd/features/approvals/threats.py, if it changes anything.',
+    'dwd.admin.v1.MethodAccess.Approval.APPROVAL_UNSPECIFIED': 'If the method changes anything, it needs an assessor in dwd/features/approvals/threats.py. Without one, or `removes_protection` in its feature, a call raises an alert but never waits.',
     'dwd.admin.v1.MethodAccess.Approval.BY_CONSEQUENCE': 'The method only leads to other calls, jobs, settings or documents, each of which is judged.',
     'dwd.admin.v1.MethodAccess.Approval.NOT_NEEDED': 'The method cannot remove what keeps stored data recoverable. Access rights do not count.',
     'dwd.admin.v1.MethodAccess.effect': 'Decides how calls are audited. The default is LOOK if every role may call the method, else INSPECT if its name starts with Get, List or Show, and else ADMIN.',

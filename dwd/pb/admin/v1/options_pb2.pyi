@@ -53,7 +53,9 @@ class MethodAccess(_message.Message):
     class _ApprovalEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[MethodAccess._Approval.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         APPROVAL_UNSPECIFIED: MethodAccess._Approval.ValueType  # 0
-        """The method needs an assessor in dwd/features/approvals/threats.py, if it changes anything."""
+        """If the method changes anything, it needs an assessor in dwd/features/approvals/threats.py. Without one, or
+        `removes_protection` in its feature, a call raises an alert but never waits.
+        """
         NOT_NEEDED: MethodAccess._Approval.ValueType  # 1
         """The method cannot remove what keeps stored data recoverable. Access rights do not count."""
         BY_CONSEQUENCE: MethodAccess._Approval.ValueType  # 2
@@ -61,7 +63,9 @@ class MethodAccess(_message.Message):
 
     class Approval(_Approval, metaclass=_ApprovalEnumTypeWrapper): ...
     APPROVAL_UNSPECIFIED: MethodAccess.Approval.ValueType  # 0
-    """The method needs an assessor in dwd/features/approvals/threats.py, if it changes anything."""
+    """If the method changes anything, it needs an assessor in dwd/features/approvals/threats.py. Without one, or
+    `removes_protection` in its feature, a call raises an alert but never waits.
+    """
     NOT_NEEDED: MethodAccess.Approval.ValueType  # 1
     """The method cannot remove what keeps stored data recoverable. Access rights do not count."""
     BY_CONSEQUENCE: MethodAccess.Approval.ValueType  # 2
