@@ -36,6 +36,7 @@ ADDED_DEVICES = _gate(23, "dwctl can add disks to a running node, and restart no
 OPENED_NODES = _gate(23, "dwctl can open a store of one node to other nodes.")
 CLUSTER_NAMES = _gate(23, "A cluster can be renamed.")
 REPLICATED_REVOCATIONS = _gate(23, "Every node reads the revoked links that replicate between regions.")
+COMBINED_BUCKET_COMMANDS = _gate(23, "One command changes a bucket and stores the records of that change.")
 
 # Series 1.5
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")

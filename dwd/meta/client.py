@@ -23,7 +23,7 @@ from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.backlog_counter import BacklogCounter, ShardLag
 from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
-from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
+from dwd.meta.core.control.commands import ControlCommand, HistoryUpdate, SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import AtRest, shard_key
@@ -296,13 +296,23 @@ class MetaClient:
         await bucket_settings.apply_settings_change(self, command, deadline=deadline)
 
     async def set_bucket_document(
-        self, name: str, kind: str, document: bytes, *, fenced: bool, replaces: bytes | None = None, deadline: float
+        self,
+        name: str,
+        kind: str,
+        document: bytes,
+        *,
+        fenced: bool,
+        replaces: bytes | None = None,
+        history: HistoryUpdate | None = None,
+        deadline: float,
     ) -> None:
         """Stores one of a bucket's configuration documents, such as its notification rules. Raises NotFound or Busy.
 
         If `fenced` is set, waits until every shard rejects writes that are based on the old configuration.
         """
-        command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
+        command = SetBucketDocument(
+            bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces, history=history
+        )
         await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
             await self._send_notification_rules(name, deadline)

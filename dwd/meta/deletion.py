@@ -14,7 +14,8 @@ deletes the bucket. An error from either kind undoes the deletion.
   the second run is safe from races. An operation that conflicts with a deletion must first register itself in the
   control group, and then wait while the bucket is DELETING. If it registers before the second run, the checks see it.
   Otherwise it sees the DELETING state, and waits for the outcome.
-* `finalizers` run once the bucket is sealed and empty.
+* `finalizers` run once the bucket is sealed and empty. They may return records that outlast the bucket, which the
+  command that removes it stores.
 """
 
 from __future__ import annotations
@@ -24,18 +25,19 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Protocol
 
-from dwd.base.errors import Conflict, DwError, NotFound, Unavailable, WrongShard
+from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound, Unavailable, WrongShard
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.units import counted
 from dwd.meta.core.control.commands import BeginDeleteBucket, CancelDeleteBucket, ControlCommand, FinishDeleteBucket
 from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import BucketRow, BucketState
 from dwd.meta.core.query import Query
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import AbortUpload, SealBucket, ShardCommand, UnsealBucket
 from dwd.meta.core.shard.queries import GetUsage, ListUploads
 
-Hook = Callable[[BucketRow, float], Awaitable[None]]
+Hook = Callable[[BucketRow, float], Awaitable[Sequence[SetRecord] | None]]
 """A callback that runs during a bucket's deletion. It receives the bucket's row and a deadline.
 
 It may be called several times for one deletion.
@@ -95,17 +97,22 @@ async def delete_bucket(
     if (refusal := _find_refusal(name, sealed)) is not None:
         await _cancel_deletion(steps, name, epoch, deadline)
         raise refusal
-    await _run_hooks(steps, row, finalizers, deadline)
-    for group in steps.holders(name):
-        await _abort_uploads(steps, group, name, epoch, deadline)
-    await steps.control(FinishDeleteBucket(name=name, epoch=epoch), deadline=deadline)
-
-
-async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadline: float) -> None:
+    records = await _run_hooks(steps, row, finalizers, deadline)
+    if any(receipt.size for receipt in sealed):  # the number of unfinished uploads
+        for group in steps.holders(name):
+            await _abort_uploads(steps, group, name, epoch, deadline)
     try:
-        for hook in hooks:
+        await steps.control(FinishDeleteBucket(name=name, epoch=epoch, records=records), deadline=deadline)
+    except Busy, Conflict, InvalidArgument:  # such as a refusal of the records
+        await _cancel_deletion(steps, name, epoch, deadline)
+        raise
+
+
+async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadline: float) -> tuple[SetRecord, ...]:
+    try:
+        if hooks:
             await steps.refresh_view(deadline=deadline)
-            await hook(row, deadline)
+        return tuple([record for hook in hooks for record in await hook(row, deadline) or ()])
     except DwError as error:
         if not isinstance(error, WrongShard):
             await _cancel_deletion(steps, row.name, row.epoch, deadline + UNDO_SECONDS)

@@ -104,11 +104,15 @@ class Records[V]:
         `event` is recorded atomically with the change. Raises Conflict meta.record_changed unless the record has the
         `expected` revision, which is ABSENT for a new record.
         """
-        path = self._folder + name
-        sealed = self._require_keyring().seal(secret, context=path.encode()) if secret else secret
-        change = SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
+        change = self.build_put(name, value, expected=expected, secret=secret)
         command = change if event is None else SetRecords(records=(change,), events=(event,))
         return (await self._meta.control(command, deadline=self._deadline(), fence=fence)).index
+
+    def build_put(self, name: str, value: V, *, expected: int | None = None, secret: bytes | None = None) -> SetRecord:
+        """Returns the command that `put` proposes, for use in a larger one."""
+        path = self._folder + name
+        sealed = self._require_keyring().seal(secret, context=path.encode()) if secret else secret
+        return SetRecord(path=path, body=to_json(value), expected=expected, sealed=sealed)
 
     async def update(self, name: str, change: Callable[[V | None], V], *, fence: Fence | None = None) -> V:
         """Passes the record's current value to `change`, then stores and returns the result.

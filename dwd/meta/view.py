@@ -374,6 +374,9 @@ class ControlView:
     def list_record_paths(self, prefix: str) -> list[str]:
         return self._read(partial(records.list_paths, prefix=prefix))
 
+    def count_records(self, kind: str) -> int:
+        return self._read(partial(records.count_records, kind=kind))
+
     def iter_unapplied_records(self) -> Iterator[Account | None]:
         """Yields for each replicated record its account if the local row lags behind, and otherwise None."""
         for path in self._read(record_accounts.list_paths):

@@ -6,12 +6,15 @@ which is the Raft group for cluster-wide state.
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
 from hashlib import sha256
 
-from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base import gates
+from dwd.base.errors import Conflict, Corrupt, InvalidArgument
 from dwd.base.formats.audit.events import TEXT_BYTES_MAX
 from dwd.base.formats.classification import CLASSIFICATION
-from dwd.base.ids import stamp_ms
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import decode_rules
 from dwd.base.redaction import redact_text
@@ -21,9 +24,10 @@ from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import Versioning
 from dwd.base.writers import UNKNOWN, Writer
 from dwd.meta.core.command_versions import TOO_EARLY
+from dwd.meta.core.control.commands import HistoryUpdate
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, SUSPENDED, VERSIONING
 from dwd.meta.core.control.queries import GetBucketDocuments
-from dwd.net.middleware.current import guard_change, has_current_request, record_audit_change
+from dwd.net.middleware.current import attempt_audit_change, guard_change, has_current_request
 from dwd.net.middleware.guard import DocumentChange, ReplicationChange
 from dwd.objects.access.actions import Action
 from dwd.objects.attribution import identify_writer
@@ -31,7 +35,7 @@ from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
 from dwd.objects.iam.stand_in import stands_in_for_minio
-from dwd.objects.setting_history import record_setting_change
+from dwd.objects.setting_history import build_history_update, record_setting_change
 from dwd.objects.strong_settings import find_incompatible_setting
 from dwd.objects.values import Caller
 
@@ -134,33 +138,53 @@ async def store_document(
     federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
-    previous = replaces
     must_read_previous = replaces is None and (has_current_request() or writer != UNKNOWN or seen != ANYTHING)
     while True:  # until the deadline; the record must name the document that this change has really replaced
+        if must_read_previous or writer != UNKNOWN:
+            await context.meta.refresh_view(deadline=deadline)
         if must_read_previous:
-            previous = replaces = await read_document(context, bucket, kind, deadline=deadline)
-            if previous != document:
-                require_seen(previous, seen, f"the {kind} of bucket {bucket}")
-        change = (
-            ReplicationChange(bucket=bucket, before=previous or b"", after=document)
-            if kind == REPLICATION
-            else DocumentChange(bucket=bucket, kind=kind, before=previous or b"", after=document)
-        )
+            replaces = cached_document(context, bucket, kind)
+            if replaces != document:
+                require_seen(replaces, seen, f"the {kind} of bucket {bucket}")
+        history = _build_history(context, bucket, kind, replaces, document, writer)
         try:
-            async with guard_change(change):
+            async with _guard_and_audit(bucket, kind, replaces, document):
                 await context.meta.set_bucket_document(
-                    bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
+                    bucket, kind, document, fenced=kind in FENCED, replaces=replaces, history=history, deadline=deadline
                 )
             break
         except Conflict as error:
             if error.code == TOO_EARLY:  # a shard is upgraded shortly after the control group
                 raise upgrade_pending_error() from error
-            if not must_read_previous or error.code != "meta.document_changed":
+            if not (must_read_previous or history) or error.code != "meta.document_changed":
                 raise
-    if previous is not None:
-        record_audit_change(kind, _format_for_audit(kind, previous), _format_for_audit(kind, document))
-        await record_setting_change(context, bucket, kind, previous, document, writer, deadline=deadline)
+    if replaces is not None and writer != UNKNOWN and history is None:
+        await record_setting_change(context, bucket, kind, replaces, document, writer, deadline=deadline)
     await context.meta.refresh_view(deadline=deadline)
+
+
+@asynccontextmanager
+async def _guard_and_audit(bucket: str, kind: str, before: bytes | None, after: bytes) -> AsyncIterator[None]:
+    """Encloses the commit of a document. `before` is None outside of a request."""
+    change = (
+        ReplicationChange(bucket=bucket, before=before or b"", after=after)
+        if kind == REPLICATION
+        else DocumentChange(bucket=bucket, kind=kind, before=before or b"", after=after)
+    )
+    async with guard_change(change):
+        with attempt_audit_change(kind, _format_for_audit(kind, before or b""), _format_for_audit(kind, after)):
+            yield
+
+
+def _build_history(
+    context: Context, bucket: str, kind: str, before: bytes | None, after: bytes, writer: Writer
+) -> HistoryUpdate | None:
+    """Returns the history for the command that replaces `before`, or None if that command cannot carry one."""
+    is_supported = context.meta.version(CONTROL_GROUP) >= gates.COMBINED_BUCKET_COMMANDS
+    if is_supported and before is not None and before == cached_document(context, bucket, kind):
+        with suppress(Corrupt):  # a damaged history must not keep a policy from being changed
+            return build_history_update(context, bucket, kind, before, after, writer)
+    return None
 
 
 async def _require_known_targets(context: Context, bucket: str, rules: bytes, *, deadline: float) -> None:

@@ -1,7 +1,8 @@
 """Records who changed a bucket's settings, and their earlier values, so that the changes can be undone.
 
 Each region writes its own bucket document, "history.N" for region N, as compressed JSON. It replicates like any other
-document, and no two regions overwrite each other's. A change is recorded after it has committed, so a crash can leave
+document, and no two regions overwrite each other's. A document and its entry are stored by one command. Compression and
+encryption are recorded after they have committed, like everything during an upgrade from 1.5, so a crash can leave such
 a change without an entry. Readers notice that by `SettingChange.digest`.
 """
 
@@ -22,7 +23,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.units import KIB
 from dwd.base.writers import UNKNOWN, Writer
-from dwd.meta.core.control.queries import GetBucketDocuments
+from dwd.meta.core.control.commands import HistoryUpdate
 from dwd.meta.records import retry_on_conflict
 from dwd.objects.context import Context
 
@@ -68,12 +69,12 @@ class _History:
     changes: tuple[SettingChange, ...]
 
 
-async def record_setting_change(
-    context: Context, bucket: str, kind: str, before: bytes, after: bytes, writer: Writer, *, deadline: float
-) -> None:
-    """Adds a committed change to this region's history, unless its writer is unknown."""
+def build_history_update(
+    context: Context, bucket: str, kind: str, before: bytes, after: bytes, writer: Writer
+) -> HistoryUpdate | None:
+    """Adds a change to the history that this node has. Returns None if the writer is unknown. Raises Corrupt."""
     if not writer.user or before == after:
-        return
+        return None
     meta, now_ms, packed = context.meta, context.clock.unix_ms(), zlib.compress(before)
     federation = meta.view.federation()
     name = f"{PREFIX}{federation.own.number if federation else 0}"
@@ -86,12 +87,22 @@ async def record_setting_change(
         packed=packed if len(packed) <= VALUE_BYTES_MAX and kind != NOTIFICATION else b"",
         digest=hash_setting(after),
     )
+    old = meta.view.documents(bucket).get(name, b"")
+    new = zlib.compress(to_json(_History(changes=trim_history([*_decode(old), change]))))
+    return HistoryUpdate(kind=name, document=new, replaces=old)
+
+
+async def record_setting_change(
+    context: Context, bucket: str, kind: str, before: bytes, after: bytes, writer: Writer, *, deadline: float
+) -> None:
+    """Adds a committed change to this region's history, unless its writer is unknown."""
 
     async def append() -> None:
-        answer = await meta.read(GetBucketDocuments(bucket=bucket), deadline=deadline)
-        old = next((row.document for row in answer.documents if row.kind == name), b"")
-        new = zlib.compress(to_json(_History(changes=trim_history([*_decode(old), change]))))
-        await meta.set_bucket_document(bucket, name, new, fenced=False, replaces=old, deadline=deadline)
+        await context.meta.refresh_view(deadline=deadline)
+        if update := build_history_update(context, bucket, kind, before, after, writer):
+            await context.meta.set_bucket_document(
+                bucket, update.kind, update.document, fenced=False, replaces=update.replaces, deadline=deadline
+            )
 
     try:
         await retry_on_conflict(f"the settings of {bucket}", append, conflict="meta.document_changed")

@@ -21,6 +21,7 @@ from dwd.base.writers import CLUSTER, Writer, add_writer, read_writer
 from dwd.meta.core.control.commands import NO_QUOTA, CreateBucket, Holder, SetQuota
 from dwd.meta.core.control.documents import VERSIONING
 from dwd.meta.core.control.iam.entities import CREATED, STS_USER, Entity
+from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.receipt import Receipt
@@ -28,7 +29,7 @@ from dwd.meta.core.shard.commands import CopyInsideShard, Precondition
 from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.records import zero_padded_name
-from dwd.meta.trash.buckets import Configuration, DeletedBucket, DeletedBuckets, Piece
+from dwd.meta.trash.buckets import PIECE_KIND, Configuration, DeletedBucket, DeletedBuckets, Piece
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.view import ControlView
@@ -131,17 +132,18 @@ def keep_deleted_buckets(context: Context) -> None:
     context.meta.deletion_finalizers.append(partial(_keep_bucket, context))
 
 
-async def _keep_bucket(context: Context, row: BucketRow, _deadline: float) -> None:
+async def _keep_bucket(context: Context, row: BucketRow, deadline: float) -> list[SetRecord]:
+    """Returns the records of a deleted bucket, or stores them itself if they do not fit in one command."""
     meta, ring = context.meta, context.keys.keyring
     totals = await Trash(meta, context.clock).totals(row.name)
     if not (entries := sum(total.entries for total in totals if total.created == row.created)):
-        return
+        return []
     try:
         key = ring.for_purpose(BUCKET_PURPOSE).open(row.sealed_key, context=row.name.encode())
     except VersionRefused as error:
         raise stale_keyring_error() from error
     if meta.view.bucket(row.name) is None:  # another caller has finished, and the settings are gone
-        return
+        return []
     period, remover = TRASH_PERIOD.resolve(meta.view.topology(), Scope(bucket=row.name)), BUCKET_REMOVER.get()
     deleted = DeletedBucket(
         name=row.name,
@@ -155,16 +157,23 @@ async def _keep_bucket(context: Context, row: BucketRow, _deadline: float) -> No
     )
     store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
     await store.make_room()
-    await store.records.put(deleted.record_name, deleted, secret=key)
-    pieces = {
-        f"{deleted.record_name}/{zero_padded_name(start)}": Piece(data=encoded[start : start + PIECE_BYTES])
-        for start in range(0, len(encoded), PIECE_BYTES)
-    }
-    for name, piece in pieces.items():
-        await store.pieces.put(name, piece)
-    async for stored in store.pieces.each(f"{deleted.record_name}/"):
-        if stored.name not in pieces:  # left by a canceled deletion
-            await store.pieces.remove(stored.name)
+    pieces = [
+        store.pieces.build_put(
+            f"{deleted.record_name}/{zero_padded_name(at)}", Piece(data=encoded[at : at + PIECE_BYTES])
+        )
+        for at in range(0, len(encoded), PIECE_BYTES)
+    ]
+    left_over = set(meta.view.list_record_paths(f"{PIECE_KIND}/{deleted.record_name}/"))  # by a canceled deletion
+    records = [
+        store.records.build_put(deleted.record_name, deleted, secret=key),
+        *pieces,
+        *(SetRecord(path=path, body=b"") for path in left_over - {piece.path for piece in pieces}),
+    ]
+    if len(pieces) == 1 and meta.version(CONTROL_GROUP) >= gates.COMBINED_BUCKET_COMMANDS:
+        return records
+    for record in records:
+        await meta.control(record, deadline=deadline)
+    return []
 
 
 def _read_configuration(view: ControlView, row: BucketRow) -> Configuration:

@@ -27,6 +27,7 @@ from dwd.meta.core.control.commands import (
     ChangeIam,
     CreateAccessKey,
     CreateBucket,
+    FinishDeleteBucket,
     MapCommand,
     OperatorCommand,
     RemoteCommand,
@@ -130,7 +131,16 @@ SINCE: Mapping[type[object], int] = {
 
 An entry must never change once it has been released.
 """
-_WITH_LATER_FIELDS = (ChangeIam, CopyInsideShard, CreateAccessKey, CreateBucket, RetireLayouts, RevertKeys)
+_WITH_LATER_FIELDS = (
+    ChangeIam,
+    CopyInsideShard,
+    CreateAccessKey,
+    CreateBucket,
+    FinishDeleteBucket,
+    RetireLayouts,
+    RevertKeys,
+    SetBucketDocument,
+)
 """The command types that `_find_version_of_fields` examines."""
 
 
@@ -154,6 +164,8 @@ def _has_reservation(command: object) -> bool:
 
 def _find_version_of_fields(command: object) -> int | None:
     """Returns the version that the command needs if it uses a field that is newer than its type."""
+    if _is_combined(command):
+        return gates.COMBINED_BUCKET_COMMANDS
     if isinstance(command, ChangeIam) and (command.user or any(edit.expected for edit in command.edits)):
         return DETAILS_VERSION
     if type(command) is CreateBucket and (command.without_grant or command.created):
@@ -165,9 +177,13 @@ def _find_version_of_fields(command: object) -> int | None:
     if type(command) is RetireLayouts and command.keep:
         return gates.LAYOUT_GAPS
     key = command.key if isinstance(command, ChangeIam) else command
-    if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
-        return KEY_OPTIONS_VERSION
-    return None
+    return KEY_OPTIONS_VERSION if isinstance(key, CreateAccessKey) and (key.disabled or key.replace) else None
+
+
+def _is_combined(command: object) -> bool:
+    if isinstance(command, SetBucketDocument) and command.history:
+        return True
+    return isinstance(command, FinishDeleteBucket) and bool(command.records)
 
 
 def require_version(command: object, active: int, *, once: bool = False) -> None:

@@ -89,8 +89,7 @@ class DeletedBuckets:
 
     async def make_room(self) -> None:
         """Forgets some deleted buckets if there are BUCKETS_MAX. Their entries then expire."""
-        view = self._meta.view
-        if len(view.list_record_paths(f"{KIND}/")) < BUCKETS_MAX:
+        if self._meta.view.count_records(KIND) < BUCKETS_MAX:
             return
         deleted = [kept.value async for kept in self.records.each()]
         ((owner, _),) = Counter(bucket.owner for bucket in deleted).most_common(1)

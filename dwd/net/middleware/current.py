@@ -69,6 +69,22 @@ def record_audit_change(name: str, before: object, after: object) -> None:
         request.after += f"{between}{name}={after}"
 
 
+@contextmanager
+def attempt_audit_change(name: str, before: object, after: object) -> Iterator[None]:
+    """Like `record_audit_change` for the enclosed commit. The values are taken out again if it raises."""
+    if (current := _current.get(None)) is None:
+        yield
+        return
+    request = current[1]
+    earlier = request.before, request.after
+    record_audit_change(name, before, after)
+    try:
+        yield
+    except BaseException:
+        request.before, request.after = earlier
+        raise
+
+
 def wrap_subrequest(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:
     """Checks and audits the enclosed work as access to another object. Raises what `Middleware.wrap_request` raises."""
     if (current := _current.get(None)) is None:

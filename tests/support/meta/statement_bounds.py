@@ -139,6 +139,7 @@ _BY_REASON = {
         control.read.list_admin_users READS users
         control.read.list_deleting_buckets READS buckets
         control.read.oldest_access_key SORTS access_keys
+        control.records.table.count_records READS records
         control.records.table.list_paths READS records
         control.replication.local_changes.start_replication READS access_keys
         control.replication.local_changes.start_replication READS buckets

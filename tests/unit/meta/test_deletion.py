@@ -18,9 +18,12 @@ from dwd.meta.core.control.commands import (
     FinishDeleteBucket,
 )
 from dwd.meta.core.control.queries import GetBucket
+from dwd.meta.core.control.records.commands import ListRecords, SetRecord
 from dwd.meta.core.control.rows import BucketRow, BucketState
+from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import CreateUpload, DeleteObject, PutObject, SealBucket, UnsealBucket
 from dwd.meta.core.shard.queries import ListUploads
+from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.deletion import delete_bucket
 from tests.support.fakes.meta_group import Group
 
@@ -169,6 +172,31 @@ async def test_bucket_is_active_again_when_a_hook_uses_up_the_deadline(steps: St
         await delete_bucket(steps, "b", deadline=0, finalizers=[hang])
     steps.groups[GroupId(1)].send(put(steps.epoch()))
     assert steps.row().state is BucketState.ACTIVE
+
+
+async def test_records_of_a_finalizer_are_stored_with_the_removal_or_the_bucket_stays(steps: Steps) -> None:
+    control, records = steps.groups[CONTROL_GROUP], [SetRecord(path="kept/b", body=b"1", expected=7)]
+    for version in range(OLDEST + 1, NEWEST + 1):
+        control.send(SetVersion(version=version))
+
+    async def keep(_row: BucketRow, _deadline: float) -> list[SetRecord]:
+        return records
+
+    with pytest.raises(Conflict, match="kept/b"):
+        await delete_bucket(steps, "b", deadline=0, finalizers=[keep])
+    assert steps.row().state is BucketState.ACTIVE
+    records[0], epoch = SetRecord(path="kept/b", body=b"2"), steps.epoch()
+    await delete_bucket(steps, "b", deadline=0, finalizers=[keep])
+    control.send(FinishDeleteBucket(name="b", epoch=epoch, records=(SetRecord(path="kept/b", body=b"late"),)))
+    assert steps.row() is None
+    assert [row.body for row in control.ask(ListRecords(prefix="kept/")).records] == [b"2"]
+
+
+async def test_uploads_go_with_their_bucket(steps: Steps) -> None:
+    shard = steps.groups[GroupId(2)]
+    shard.send(CreateUpload(bucket="b", key="k", bucket_epoch=steps.epoch(), upload="a" * 32))
+    await delete_bucket(steps, "b", deadline=0)
+    assert not shard.ask(ListUploads(bucket="b")).uploads
 
 
 async def test_uploads_stay_when_another_caller_has_undone_the_deletion(steps: Steps) -> None:

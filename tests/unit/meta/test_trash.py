@@ -323,6 +323,18 @@ async def test_restored_bucket_is_no_grant_to_its_creator_even_if_the_restore_is
 
 
 @story
+async def test_deleted_bucket_returns_with_settings_too_large_for_one_command(store):
+    keep_deleted_buckets(store.site.context)
+    meta, soon, documents = store.meta, store.site.soon, {kind: bytes(200_000) for kind in ("a", "b", "c")}
+    for kind, document in documents.items():
+        await meta.set_bucket_document(BUCKET, kind, document, fenced=False, deadline=soon())
+    await put_and_delete(store, LEFT)
+    await store.objects.delete_bucket(USER, BUCKET, deadline=soon())
+    await restore_bucket(store.site.context, list_deleted_buckets(meta.view)[0], deadline=soon())
+    assert documents.items() <= meta.view.documents(BUCKET).items()
+
+
+@story
 async def test_key_of_a_deleted_bucket_goes_with_its_last_entry(store):
     keep_deleted_buckets(store.site.context)
     await put_and_delete(store, "k")

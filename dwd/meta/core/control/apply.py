@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import assert_never
 
+from dwd.base.errors import Busy, InvalidArgument
 from dwd.meta.core.control import (
     api_tokens,
     authorities,
@@ -77,12 +79,17 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
     )
     events, changes_before = implied_events.derive_events(control.tx, command, at), control.tx.changes()
     receipt = _dispatch(control, command, at)
-    if control.tx.changes() != changes_before:
+    if has_changed := control.tx.changes() != changes_before:
         _ = table.write(control, events, at, fence)
     for applied in (*implied, command):
         local_changes.record_local_change(control, applied, at)
     for protection in protected:
         protections.finish_change(control, protection, at)
+    if has_changed and isinstance(command, SetBucketDocument) and (history := command.history):
+        with suppress(Busy, InvalidArgument):  # a change stands even if there is no room for its history
+            _ = apply(
+                control, SetBucketDocument(bucket=command.bucket, kind=history.kind, document=history.document), at
+            )
     return receipt
 
 

@@ -20,6 +20,8 @@ from dwd.meta.core.control.commands import (
     SetBucketPolicy,
 )
 from dwd.meta.core.control.keyring_version import require_current_key
+from dwd.meta.core.control.records import table as records
+from dwd.meta.core.control.records.commands import SetRecords
 from dwd.meta.core.control.rows import AtRest, BucketState, Encryption
 from dwd.meta.core.control.settings import table as settings
 from dwd.meta.core.control.state import Control, Part, check_name
@@ -161,6 +163,8 @@ def finish_delete_bucket(control: Control, command: FinishDeleteBucket, at: At) 
     if row is None:
         return Receipt(index=at.index, stamp=at.stamp)
     _require_deleting(control, command.name, command.epoch)
+    if command.records:  # first, because they may be refused
+        _ = records.set_records(control, SetRecords(records=command.records), at)
     control.tx.run("DELETE FROM buckets WHERE name = ?", (command.name,))
     documents.delete_bucket_documents(control, command.name)
     settings.delete_overrides(control, Scope(bucket=command.name))

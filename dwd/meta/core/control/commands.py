@@ -293,10 +293,15 @@ class CancelDeleteBucket:
 
 @frozen
 class FinishDeleteBucket:
-    """Removes a bucket that is DELETING under `epoch`. It is idempotent. Refused: Conflict."""
+    """Removes a bucket that is DELETING under `epoch`. It is idempotent.
+
+    Refused: Conflict, and the errors of SetRecord.
+    """
 
     name: str
     epoch: int
+    records: tuple[SetRecord, ...] = ()
+    """What outlasts the bucket. These are stored only if this command removes it."""
 
 
 @frozen
@@ -411,6 +416,15 @@ class SetShardMap:
 
 
 @frozen
+class HistoryUpdate:
+    """Replaces the document in which a region lists the changes of a bucket's other documents."""
+
+    kind: str
+    document: bytes
+    replaces: bytes
+
+
+@frozen
 class SetBucketDocument:
     """Replaces a bucket's configuration document of one kind, or removes it if `document` is empty.
 
@@ -430,6 +444,8 @@ class SetBucketDocument:
     A mismatch gives Conflict meta.document_changed. Senders set the field only once the control group has reached
     version 17, because older daemons ignore it.
     """
+    history: HistoryUpdate | None = None
+    """The history with this change in it. If it replaces another than the stored one, both are refused as above."""
 
 
 # Commands about how much buckets and users may store.

@@ -76,7 +76,10 @@ def set_document(control: Control, command: SetBucketDocument, at: At) -> Receip
     old = control.tx.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", key)
     if (b"" if old is None else old[0]) == command.document:
         return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=row[1])
-    if command.replaces not in {None, b"" if old is None else old[0]}:
+    is_history_stale = (history := command.history) and history.replaces != _read_document(
+        control, command.bucket, history.kind
+    )
+    if is_history_stale or command.replaces not in {None, b"" if old is None else old[0]}:
         raise Conflict("meta.document_changed", f"the {command.kind} of bucket {command.bucket} changed meanwhile")
     count = control.tx.row("SELECT count(*) FROM bucket_documents WHERE bucket = ?", (command.bucket,)) or (0,)
     if old is None and count[0] >= KINDS_MAX:

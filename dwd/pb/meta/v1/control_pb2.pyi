@@ -6,6 +6,7 @@ say what they mean; dwd.meta.codec refuses to start when a name differs.
 """
 
 from collections import abc as _abc
+from dwd.pb.meta.v1 import records_pb2 as _records_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -1802,6 +1803,31 @@ class SetQuota(_message.Message):
 Global___SetQuota: _TypeAlias = SetQuota  # noqa: Y015
 
 @_typing.final
+class HistoryUpdate(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    DOCUMENT_FIELD_NUMBER: _builtins.int
+    REPLACES_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    document: _builtins.bytes
+    replaces: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        document: _builtins.bytes = ...,
+        replaces: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["document", b"document", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryUpdate: _TypeAlias = HistoryUpdate  # noqa: Y015
+
+@_typing.final
 class SetBucketDocument(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1810,6 +1836,7 @@ class SetBucketDocument(_message.Message):
     DOCUMENT_FIELD_NUMBER: _builtins.int
     FENCED_FIELD_NUMBER: _builtins.int
     REPLACES_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     kind: _builtins.str
     document: _builtins.bytes
@@ -1818,6 +1845,8 @@ class SetBucketDocument(_message.Message):
     """under a new epoch"""
     replaces: _builtins.bytes
     """refused unless this is the present document"""
+    @_builtins.property
+    def history(self) -> Global___HistoryUpdate: ...
     def __init__(
         self,
         *,
@@ -1826,13 +1855,19 @@ class SetBucketDocument(_message.Message):
         document: _builtins.bytes = ...,
         fenced: _builtins.bool = ...,
         replaces: _builtins.bytes | None = ...,
+        history: Global___HistoryUpdate | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "replaces", b"replaces"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "_replaces", b"_replaces", "history", b"history", "replaces", b"replaces"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_replaces", b"_replaces", "bucket", b"bucket", "document", b"document", "fenced", b"fenced", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "_replaces", b"_replaces", "bucket", b"bucket", "document", b"document", "fenced", b"fenced", "history", b"history", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__history: _TypeAlias = _typing.Literal["history"]  # noqa: Y015
+    _WhichOneofArgType__history: _TypeAlias = _typing.Literal["_history", b"_history"]  # noqa: Y015
     _WhichOneofReturnType__replaces: _TypeAlias = _typing.Literal["replaces"]  # noqa: Y015
     _WhichOneofArgType__replaces: _TypeAlias = _typing.Literal["_replaces", b"_replaces"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history) -> _WhichOneofReturnType__history | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__replaces) -> _WhichOneofReturnType__replaces | None: ...
 
 Global___SetBucketDocument: _TypeAlias = SetBucketDocument  # noqa: Y015
@@ -1887,17 +1922,21 @@ class FinishDeleteBucket(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
+    RECORDS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     epoch: _builtins.int
+    @_builtins.property
+    def records(self) -> _containers.RepeatedCompositeFieldContainer[_records_pb2.SetRecord]: ...
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         epoch: _builtins.int = ...,
+        records: _abc.Iterable[_records_pb2.SetRecord] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "name", b"name", "records", b"records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -93,6 +93,12 @@ def list_paths(reader: Reader, prefix: str) -> list[str]:
     return [path for (path,) in reader.rows(statement, (prefix, prefix + "\U0010ffff"))] if is_supported(reader) else []
 
 
+def count_records(reader: Reader, kind: str) -> int:
+    statement = "SELECT count(*) FROM records WHERE path > ? AND path < ?"
+    ((count,),) = reader.rows(statement, (f"{kind}/", f"{kind}/\U0010ffff"))
+    return int(count)
+
+
 def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
     """Validates all changes, then applies them. Returns for each whether its record existed."""
     tx, before = control.tx, [_validate_change(control, change) for change in changes]
