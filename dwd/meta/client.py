@@ -11,9 +11,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import get_args
 
+from dwd.base import gates
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
@@ -23,7 +25,13 @@ from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
 from dwd.meta.backlog_counter import BacklogCounter, ShardLag
 from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
-from dwd.meta.core.control.commands import ControlCommand, HistoryUpdate, SetBucketAtRest, SetBucketDocument
+from dwd.meta.core.control.commands import (
+    AuditedCommand,
+    ControlCommand,
+    HistoryUpdate,
+    SetBucketAtRest,
+    SetBucketDocument,
+)
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import AtRest, shard_key
@@ -63,6 +71,7 @@ from dwd.meta.store.databases import Readable
 from dwd.meta.store.row_hash import DEFINITION
 from dwd.meta.trash.marking import Removing, TrashMarker
 from dwd.meta.view import ControlView
+from dwd.net.middleware.current import copy_audit_record
 from dwd.raft.core.types import ZERO_INDEX
 
 LEAVE_SECONDS = 1.5
@@ -138,6 +147,10 @@ class MetaClient:
         """
         if fence is None and not isinstance(command, RecordEvent):  # a job's similar events would count as one
             fence = current_fence()
+        if isinstance(command, AuditedCommand) and self.version(CONTROL_GROUP) >= gates.COMBINED_BUCKET_COMMANDS:
+            with copy_audit_record() as audit:
+                audited = replace(command, audit=audit)
+                return await self._proposer.propose(CONTROL_GROUP, audited, deadline=deadline, fence=fence)
         return await self._proposer.propose(CONTROL_GROUP, command, deadline=deadline, fence=fence)
 
     async def keyed(

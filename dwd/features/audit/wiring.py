@@ -10,6 +10,7 @@ from typing import Any
 from dwd.base.clock import Clock
 from dwd.features.audit.recording import metrics
 from dwd.features.audit.recording.context import AuditContext
+from dwd.features.audit.recording.copies import AuditCopies
 from dwd.features.audit.recording.core.space import Limit
 from dwd.features.audit.recording.hook.jobs import record_job_start
 from dwd.features.audit.recording.hook.levels import Levels
@@ -35,6 +36,10 @@ def start(context: FeatureContext) -> None:
     context.workers.add(quota)
     hook = install_audit_hook(middleware, context.get(AuditContext).recorder, meta.view, clock, quota.limit)
     context.workers.add(context.stack.enter_context(hook))
+    copies = AuditCopies(meta, context.get(AuditContext).recorder, context.get(AuditContext).reader, clock)
+    middleware.copy_record = copies.copy_record
+    middleware.observers.append(copies.observe)
+    context.workers.add(copies)
     install_archive_guard(middleware, meta.view)
     middleware.admin_checks.append(partial(record_job_start, middleware))
     survey = context.survival.assessor.survey

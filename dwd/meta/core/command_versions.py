@@ -23,6 +23,7 @@ from dwd.meta.core.control.commands import (
     KEY_OPTIONS_VERSION,
     RETURN_DEVICE_VERSION,
     ApiTokenCommand,
+    AuditedCommand,
     AuthorityCommand,
     ChangeIam,
     CreateAccessKey,
@@ -181,6 +182,8 @@ def _find_version_of_fields(command: object) -> int | None:
 
 
 def _is_combined(command: object) -> bool:
+    if isinstance(command, AuditedCommand) and command.audit:
+        return True
     if isinstance(command, SetBucketDocument) and command.history:
         return True
     return isinstance(command, FinishDeleteBucket) and bool(command.records)

@@ -17,6 +17,7 @@ from typing import Protocol
 import structlog
 
 from dwd.base.errors import Busy, DwError, PermissionDenied
+from dwd.base.formats.audit.copies import AuditCopy
 from dwd.net.middleware.guard import Guard
 from dwd.net.middleware.refusal_log import RefusalLog
 from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Interface, Request
@@ -110,6 +111,8 @@ class Middleware:
         self.suspects = Suspects()
         self.refusals = RefusalLog()
         self.witness: AuditHook | None = None
+        self.copy_record: Callable[[Request], AuditCopy | None] = lambda _request: None
+        """Returns the audit record for a command of the request to store with its change, if there is one."""
         self.guard: Guard | None = None
 
     def add_check(self, check: Check, applies: Condition) -> None:

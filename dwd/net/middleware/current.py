@@ -11,6 +11,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
+from dwd.base.formats.audit.copies import AuditCopy
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
@@ -83,6 +84,17 @@ def attempt_audit_change(name: str, before: object, after: object) -> Iterator[N
     except BaseException:
         request.before, request.after = earlier
         raise
+
+
+@contextmanager
+def copy_audit_record() -> Iterator[AuditCopy | None]:
+    """Yields a copy of the request's audit record, if there is one. The enclosed commit must store it or raise."""
+    if (current := _current.get(None)) is None:
+        yield None
+        return
+    middleware, request = current
+    yield (copy := middleware.copy_record(request))
+    request.audit_copy = copy or request.audit_copy
 
 
 def wrap_subrequest(effect: Effect, bucket: str, key: str) -> AbstractAsyncContextManager[None]:

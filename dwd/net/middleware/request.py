@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 
 from dwd.base.errors import DwError, PermissionDenied, Unauthenticated
+from dwd.base.formats.audit.copies import AuditCopy
 
 SAMPLE_BYTES = 512
 
@@ -143,6 +144,8 @@ class Request:
     """Whether the intent to make this change is durable in the audit log."""
     recorded: bool = False
     """Whether the request's outcome has been passed to the audit log."""
+    audit_copy: AuditCopy | None = field(default=None, repr=False)
+    """The copy of the audit record that was committed with the request's last change."""
     count: int = 1
     """The number of requests that this one represents.
 

@@ -90,6 +90,8 @@ def apply(control: Control, command: commands.ControlCommand, at: At, fence: Fen
             _ = apply(
                 control, SetBucketDocument(bucket=command.bucket, kind=history.kind, document=history.document), at
             )
+    if isinstance(command, commands.AuditedCommand) and command.audit:
+        records.store_audit_copy(control.tx, command.audit, at)
     return receipt
 
 

@@ -14,6 +14,7 @@ from dataclasses import field
 from enum import IntEnum
 
 from dwd.base import gates
+from dwd.base.formats.audit.copies import AuditCopy
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, JobId, LayoutEpoch, NodeId, ShardEpoch
 from dwd.base.policy import Criticality, Tier
@@ -232,6 +233,7 @@ class CreateBucket:
     """The creation timestamp of a bucket that returns from the trash."""
     without_grant: bool = False
     """Whether to record, in the same step, that the owner has only created the bucket."""
+    audit: AuditCopy | None = None
 
 
 @frozen
@@ -302,6 +304,7 @@ class FinishDeleteBucket:
     epoch: int
     records: tuple[SetRecord, ...] = ()
     """What outlasts the bucket. These are stored only if this command removes it."""
+    audit: AuditCopy | None = None
 
 
 @frozen
@@ -446,6 +449,7 @@ class SetBucketDocument:
     """
     history: HistoryUpdate | None = None
     """The history with this change in it. If it replaces another than the stored one, both are refused as above."""
+    audit: AuditCopy | None = None
 
 
 # Commands about how much buckets and users may store.
@@ -865,6 +869,8 @@ UserCommand = (
     | CreateJoinToken
     | UseJoinToken
 )
+AuditedCommand = CreateBucket | SetBucketDocument | FinishDeleteBucket
+"""The commands that store their `audit` copy unless they are refused."""
 ClusterCommand = (
     InitialiseCluster
     | AddNode

@@ -1637,6 +1637,28 @@ class RetireLayouts(_message.Message):
 Global___RetireLayouts: _TypeAlias = RetireLayouts  # noqa: Y015
 
 @_typing.final
+class AuditCopy(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    EVENT_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    event: _builtins.bytes
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        event: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["event", b"event", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuditCopy: _TypeAlias = AuditCopy  # noqa: Y015
+
+@_typing.final
 class CreateBucket(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1650,6 +1672,7 @@ class CreateBucket(_message.Message):
     ALLOW_FALLBACK_FIELD_NUMBER: _builtins.int
     CREATED_FIELD_NUMBER: _builtins.int
     WITHOUT_GRANT_FIELD_NUMBER: _builtins.int
+    AUDIT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     owner: _builtins.str
     profile: _builtins.str
@@ -1661,6 +1684,8 @@ class CreateBucket(_message.Message):
     without_grant: _builtins.bool
     @_builtins.property
     def at_rest(self) -> Global___AtRest: ...
+    @_builtins.property
+    def audit(self) -> Global___AuditCopy: ...
     def __init__(
         self,
         *,
@@ -1674,12 +1699,15 @@ class CreateBucket(_message.Message):
         allow_fallback: _builtins.bool = ...,
         created: _builtins.int = ...,
         without_grant: _builtins.bool = ...,
+        audit: Global___AuditCopy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["at_rest", b"at_rest"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "at_rest", b"at_rest", "audit", b"audit"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_fallback", b"allow_fallback", "at_rest", b"at_rest", "created", b"created", "criticality", b"criticality", "name", b"name", "owner", b"owner", "profile", b"profile", "sealed_key", b"sealed_key", "tier", b"tier", "without_grant", b"without_grant"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "allow_fallback", b"allow_fallback", "at_rest", b"at_rest", "audit", b"audit", "created", b"created", "criticality", b"criticality", "name", b"name", "owner", b"owner", "profile", b"profile", "sealed_key", b"sealed_key", "tier", b"tier", "without_grant", b"without_grant"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__audit: _TypeAlias = _typing.Literal["audit"]  # noqa: Y015
+    _WhichOneofArgType__audit: _TypeAlias = _typing.Literal["_audit", b"_audit"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__audit) -> _WhichOneofReturnType__audit | None: ...
 
 Global___CreateBucket: _TypeAlias = CreateBucket  # noqa: Y015
 
@@ -1837,6 +1865,7 @@ class SetBucketDocument(_message.Message):
     FENCED_FIELD_NUMBER: _builtins.int
     REPLACES_FIELD_NUMBER: _builtins.int
     HISTORY_FIELD_NUMBER: _builtins.int
+    AUDIT_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     kind: _builtins.str
     document: _builtins.bytes
@@ -1847,6 +1876,8 @@ class SetBucketDocument(_message.Message):
     """refused unless this is the present document"""
     @_builtins.property
     def history(self) -> Global___HistoryUpdate: ...
+    @_builtins.property
+    def audit(self) -> Global___AuditCopy: ...
     def __init__(
         self,
         *,
@@ -1856,15 +1887,20 @@ class SetBucketDocument(_message.Message):
         fenced: _builtins.bool = ...,
         replaces: _builtins.bytes | None = ...,
         history: Global___HistoryUpdate | None = ...,
+        audit: Global___AuditCopy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "_replaces", b"_replaces", "history", b"history", "replaces", b"replaces"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "_history", b"_history", "_replaces", b"_replaces", "audit", b"audit", "history", b"history", "replaces", b"replaces"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_history", b"_history", "_replaces", b"_replaces", "bucket", b"bucket", "document", b"document", "fenced", b"fenced", "history", b"history", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "_history", b"_history", "_replaces", b"_replaces", "audit", b"audit", "bucket", b"bucket", "document", b"document", "fenced", b"fenced", "history", b"history", "kind", b"kind", "replaces", b"replaces"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__audit: _TypeAlias = _typing.Literal["audit"]  # noqa: Y015
+    _WhichOneofArgType__audit: _TypeAlias = _typing.Literal["_audit", b"_audit"]  # noqa: Y015
     _WhichOneofReturnType__history: _TypeAlias = _typing.Literal["history"]  # noqa: Y015
     _WhichOneofArgType__history: _TypeAlias = _typing.Literal["_history", b"_history"]  # noqa: Y015
     _WhichOneofReturnType__replaces: _TypeAlias = _typing.Literal["replaces"]  # noqa: Y015
     _WhichOneofArgType__replaces: _TypeAlias = _typing.Literal["_replaces", b"_replaces"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__audit) -> _WhichOneofReturnType__audit | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__history) -> _WhichOneofReturnType__history | None: ...
     @_typing.overload
@@ -1923,22 +1959,28 @@ class FinishDeleteBucket(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     RECORDS_FIELD_NUMBER: _builtins.int
+    AUDIT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     epoch: _builtins.int
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[_records_pb2.SetRecord]: ...
+    @_builtins.property
+    def audit(self) -> Global___AuditCopy: ...
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         epoch: _builtins.int = ...,
         records: _abc.Iterable[_records_pb2.SetRecord] | None = ...,
+        audit: Global___AuditCopy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "audit", b"audit"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "name", b"name", "records", b"records"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_audit", b"_audit", "audit", b"audit", "epoch", b"epoch", "name", b"name", "records", b"records"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__audit: _TypeAlias = _typing.Literal["audit"]  # noqa: Y015
+    _WhichOneofArgType__audit: _TypeAlias = _typing.Literal["_audit", b"_audit"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__audit) -> _WhichOneofReturnType__audit | None: ...
 
 Global___FinishDeleteBucket: _TypeAlias = FinishDeleteBucket  # noqa: Y015
 

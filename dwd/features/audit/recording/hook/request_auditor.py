@@ -27,7 +27,7 @@ from dataclasses import dataclass, replace
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, Unavailable
-from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, decode_event, encode_event
 from dwd.base.units import KIB, MIB
 from dwd.features.audit.recording.core.space import Limit
 from dwd.features.audit.recording.ports import AuditLog
@@ -163,6 +163,9 @@ class RequestAuditor:
         if request.audit is Audit.STRICT:
             await self._record_or_refuse(request, outcome_of(request))
             request.recorded = True
+        elif request.audit_copy and _describes(request.audit_copy.event, request):
+            request.recorded = True  # the copy keeps the record durable until the log has it
+            self._audit.note(request.audit_copy.event)
         elif self._audit.available():
             request.recorded = True  # the log keeps an event that it could not confirm in time
             with suppress(DwError, TimeoutError):
@@ -232,6 +235,11 @@ class RequestAuditor:
         counts = self._known if request.who else self._anonymous
         if event := counts.add(request, self._clock.unix_ms(), brief=self._is_log_full_for(request)):
             self._audit.note(event)
+
+
+def _describes(encoded: bytes, request: Request) -> bool:
+    """Returns whether the event is exactly the record of the finished request."""
+    return encoded == encode_event(build_audit_event(request, outcome_of(request), decode_event(encoded).at_ms))
 
 
 def _can_be_summarized(request: Request) -> bool:

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.formats.audit.copies import COPIES, AuditCopy
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.table import record_event
 from dwd.meta.core.control.keyring_version import require_current_key
@@ -64,6 +65,11 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
     for event in command.events:
         _ = record_event(control, event, at, None)
     return Receipt(index=at.index, stamp=at.stamp)
+
+
+def store_audit_copy(tx: Tx, copy: AuditCopy, at: At) -> None:
+    """Stores the copy without marking the records as changed, because no cache or watcher depends on it."""
+    tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, x'')", (COPIES + copy.name, at.index, copy.event))
 
 
 def list_records(reader: Reader, query: ListRecords) -> RecordsAnswer:
