@@ -35,7 +35,8 @@ _PATTERNS = (
 
 def redact_text(text: str) -> tuple[str, int]:
     """Returns the text without its secrets, and how many were taken out."""
-    before = text.count(REDACTED)
+    before, has_name = text.count(REDACTED), re.search(_NAMED, text)
     for pattern in _PATTERNS:
-        text = re.sub(pattern, rf"\1{REDACTED}", text)
+        if has_name or _NAMED not in pattern:  # looking for the names takes most of the time
+            text = re.sub(pattern, rf"\1{REDACTED}", text)
     return text, text.count(REDACTED) - before

@@ -34,7 +34,14 @@ from dwd.meta.core.control.iam import table as iam
 from dwd.meta.core.control.iam.entities import CREATED, Attributes, Entity
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
+from dwd.meta.core.control.queries import (
+    AccessKeyAnswer,
+    BucketDocument,
+    BucketsAnswer,
+    ListBuckets,
+    OperatorsAnswer,
+    Topology,
+)
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
 from dwd.meta.core.control.replication import accounts, federation_config, named_keys, record_accounts
@@ -93,6 +100,9 @@ class ControlView:
         )
         self._federation = self._prepare_whole(Part.REGIONS, _read_federation)
         self._buckets = self._prepare_rows(Part.BUCKETS, read.bucket)
+        self._first_buckets: PreparedCache[str, BucketsAnswer] = self._prepare_rows(
+            Part.BUCKETS, lambda reader, owner: read.buckets(reader, ListBuckets(owner=owner, limit=read.PAGE_MAX))
+        )
         self._documents = self._prepare_rows(Part.BUCKETS, _read_documents)
         self._classifications = self.prepare({Part.BUCKETS}, self._decode_classification)
         self._bucket_settings: PreparedCache[str, dict[str, Any]] = self.prepare({Part.TOPOLOGY}, lambda _: {})
@@ -313,9 +323,15 @@ class ControlView:
         """Yields the buckets in pages, so that the caller can yield to the event loop between them."""
         more = True
         while more:
-            page = self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after, limit=limit)))
+            page = self.read_bucket_page(owner, after=after, limit=limit)
             after, more = page.buckets[-1].name if page.buckets else "", page.more
             yield page.buckets
+
+    def read_bucket_page(self, owner: str, *, after: str, limit: int) -> BucketsAnswer:
+        """Returns a page of all buckets, or of one owner's. A full-size first page is cached until a bucket changes."""
+        if not after and limit >= read.PAGE_MAX:
+            return self._first_buckets[owner]
+        return self._read(partial(read.buckets, query=ListBuckets(owner=owner, after=after, limit=limit)))
 
     def deleting_buckets(self) -> tuple[BucketRow, ...]:
         """Returns the buckets that are being deleted, sorted by name."""

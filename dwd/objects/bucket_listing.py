@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
-from dwd.meta.core.control.queries import ListBuckets
 from dwd.meta.core.control.rows import BucketRow
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context as Variables
@@ -55,9 +54,10 @@ async def list_visible_buckets(
     explicit_allow = caller.rights and caller.rights.attached.find_allow(
         request.action, request.principal, "", request.context
     )
+    await context.meta.refresh_view(deadline=deadline)
     view, sees_all = context.meta.view, decision.allowed and (caller.admin or explicit_allow)
     starts = {""} if sees_all or caller.admin else _list_granted_starts(caller, request.context)
-    pages = _BucketPages(context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE), deadline=deadline)
+    pages = _BucketPages(context=context, after=after, prefix=prefix, size=min(limit or PAGE, PAGE))
     visible = []
     async for row in pages.iter_rows() if "" in starts else _iter_candidates(pages, caller, starts):
         is_own = decision.allowed and _is_owner(context, caller, row)
@@ -106,7 +106,6 @@ class _BucketPages:
     after: str
     prefix: str
     size: int
-    deadline: float
 
     @property
     def start(self) -> str:
@@ -117,8 +116,7 @@ class _BucketPages:
     async def iter_rows(self, owner: str = "") -> AsyncIterator[BucketRow]:
         after, more, size = self.start, True, self.size
         while more:
-            query = ListBuckets(owner=owner, after=after, limit=size)
-            answer = await self.context.meta.read(query, deadline=self.deadline)
+            answer = self.context.meta.view.read_bucket_page(owner, after=after, limit=size)
             for count, row in enumerate(answer.buckets, 1):
                 after = row.name
                 if row.name.startswith(self.prefix):

@@ -208,9 +208,9 @@ async def prepare_part_upload(
     context.gate.require_open()
     row = await authorize_part(context, caller, bucket, key, upload_id, deadline=deadline)
     require_region_can_serve(context, caller, row)
-    upload, _, _ = await _read_parts(
-        context, bucket, key, upload_id, after=commands.PARTS_MAX, limit=1, deadline=deadline
-    )
+    upload = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
+    if upload is None:
+        raise no_such_upload_error(bucket, key, upload_id)
     return row, upload
 
 

@@ -25,7 +25,7 @@ from dwd.meta.core.migrations import applied_table
 from dwd.meta.core.migrations.commands import CountRows, GetLedger
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard import answer as shard_answer
-from dwd.meta.core.shard.queries import ListAnswer, ListObjects
+from dwd.meta.core.shard.queries import ListAnswer, ListObjects, ListParts, PartsAnswer
 from dwd.meta.core.shard.replication.queries import ChangedShares, ListChangedShares
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
@@ -150,7 +150,7 @@ class Readers:
         """Runs the query: a short one on the event loop, a long one on a thread."""
         if not isinstance(query, _LONG):
             return self._run_metered_query(self._loop_reader, query, index_min)
-        if isinstance(query, ListObjects) and (listing := self._list_if_short(query, index_min)):
+        if isinstance(query, (ListObjects, ListParts)) and (listing := self._list_if_short(query, index_min)):
             return cast("A", listing)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)
         work = asyncio.get_running_loop().run_in_executor(
@@ -165,10 +165,11 @@ class Readers:
         while self._idle:
             self._idle.pop().close()
 
-    def _list_if_short(self, query: ListObjects, index_min: LogIndex) -> ListAnswer | None:
+    def _list_if_short(self, query: ListObjects | ListParts, index_min: LogIndex) -> ListAnswer | PartsAnswer | None:
         """Answers on the event loop if the listing has only a few entries, as when a client looks for a folder."""
         began, limit = thread_time(), min(query.limit, SHORT_LISTING_ENTRIES)
-        listing = self._loop_reader.answer(replace(query, limit=limit), index_min=index_min)
+        short: Query[Any] = replace(query, limit=limit)
+        listing: ListAnswer | PartsAnswer = self._loop_reader.answer(short, index_min=index_min)
         if listing.truncated and limit < query.limit:
             return None
         self._meter.record_query(self._group, query, thread_time() - began)
