@@ -1,9 +1,11 @@
 """Plans how a key, a prefix or a bucket returns as it was before its deletions since a time.
 
-`dwctl trash restore`, both consoles and the alert BucketEmptied ask this planner. Callers check access.
+`dwctl trash restore`, both consoles and the alert BucketEmptied ask this planner. It selects the deletions, and
+`dwd.objects.rewind` chooses what returns, as it does for an undo. Callers check access.
 
 Invariants:
 * A key gets the last content that it had, wherever the pages of the plan end.
+* A plan hides no object, and replaces one only if asked to. A newer version that returns may make it noncurrent.
 * Once a plan has been carried out, the same scope plans no write.
 """
 
@@ -17,7 +19,7 @@ from typing import NamedTuple
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
-from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.base.versions import Versioning
 from dwd.base.writers import read_writer
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import ListVersions
@@ -26,6 +28,7 @@ from dwd.meta.core.shard.trash.commands import END_OF_TIME, Cause, ListTrash, Tr
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.history import History
+from dwd.objects.rewind import Rewind, read_version
 
 PAGE_STEPS = 256
 KEY_STEPS_MAX = 2_000
@@ -43,7 +46,7 @@ class Outcome(StrEnum):
     RESTORED_BEFORE = "already restored"
     KEY_EXISTS = "skipped because the key exists"
     SUPERSEDED = "skipped for a newer entry of the key"
-    HIDING = "skipped because the delete marker would hide the object"
+    HIDING = "skipped because the delete marker would hide an object"
     GONE = "no longer in the trash"
     FAILED = "failed"
 
@@ -112,7 +115,8 @@ async def iter_pages(meta: MetaClient, clock: Clock, scope: Scope, after: str = 
         bucket=bucket, created=scope.created, prefix=prefix, exact=scope.exact, since=scope.since, after_key=after
     )
     streams = [history.iter_trash(query)]
-    if live and live.versioning is not Versioning.OFF:
+    is_versioned = live is None or live.versioning is not Versioning.OFF
+    if live and is_versioned:
         versions = ListVersions(bucket=bucket, prefix=prefix, after_key=after, since=markers_since)
         streams.append(history.iter_versions(versions))
     steps: list[Step] = []
@@ -131,100 +135,102 @@ async def iter_pages(meta: MetaClient, clock: Clock, scope: Scope, after: str = 
                 if plan is None:
                     latest = fact if isinstance(fact, ObjectRow) and fact.latest else None
                     latest = latest or (await history.find_latest(event.key) if live else None)
-                    plan = _KeyPlan(event.key, scope, markers_since, latest)
-                if step := plan.add_version(fact) if isinstance(fact, ObjectRow) else plan.add_entry(fact):
+                    plan = _KeyPlan(event.key, scope, markers_since, latest, is_versioned=is_versioned)
+                if step := plan.add(fact):
                     steps.append(step)
     yield Page(steps, plan.key if plan else after, is_last=True)
 
 
 class _KeyPlan:
-    """Decides the versions of one key, which are added newest first."""
+    """Plans the versions of one key, which are added newest first."""
 
-    def __init__(self, key: str, scope: Scope, markers_since: int, latest: ObjectRow | None) -> None:
+    def __init__(
+        self, key: str, scope: Scope, markers_since: int, latest: ObjectRow | None, *, is_versioned: bool
+    ) -> None:
         self.key, self._scope, self._markers_since, self._latest = key, scope, markers_since, latest
-        self._is_decided = latest is not None and latest.modified > scope.through
-        """Whether older versions can no longer become the key's object."""
-        self._has_null = False
-        """Whether a null version was met. A key can hold only one."""
+        self._rewind, self._is_versioned = Rewind(is_versioned=is_versioned), is_versioned
+        self._unlisted = latest
+        """The latest version, until it is added. The listing omits it if it is old."""
         self._marker: Stamp | None = None
-        """The time of the selected delete marker that hides the next version."""
-        self._has_hidden = False
-        """Whether a version behind a selected delete marker was met. Only the newest can return."""
-        self._has_put_back = False
-        """Whether a newer version returns under its former ID."""
+        """The time of the oldest delete marker so far that exists, and is taken back."""
 
-    def add_version(self, row: ObjectRow) -> Step | None:
-        if row.marker:
-            is_selected = self._markers_since <= row.modified <= self._scope.through
-            self._marker = row.modified if is_selected else None
-            self._is_decided |= not (is_selected or self._scope.entry)
-            return None
-        marker, self._marker = self._marker, None
-        if marker is None or self._has_hidden or self._scope.entry:
-            self._is_decided |= not self._scope.replaces and not self._scope.entry
-            return None
-        outcome, self._has_hidden = self._claim_key(row), True
-        return Step(outcome, row, marker, None, self._latest, as_latest=outcome is Outcome.RESTORED)
+    def add(self, fact: ObjectRow | TrashEntry) -> Step | None:
+        row = fact if isinstance(fact, ObjectRow) else fact.object
+        if self._unlisted and self._unlisted.modified >= row.modified:
+            self._add_version(self._unlisted)
+            self._unlisted = None
+        return self._add_version(fact) if isinstance(fact, ObjectRow) else self._add_entry(fact)
 
-    def add_entry(self, entry: TrashEntry) -> Step | None:
-        if entry.removed < self._scope.since or self._scope.entry not in {None, entry.id}:
+    def _add_version(self, row: ObjectRow) -> Step | None:
+        """Looks past the objects that follow the last deletion. `_claim_key` decides whether they stay."""
+        rewind, version = self._rewind, read_version(row)
+        if rewind.has_added(version):
             return None
-        if entry.removed > self._scope.through:
-            self._is_decided = True
-            self._has_null |= entry.object.version == NULL_VERSION
+        if self._scope.entry:
+            is_passed = not row.marker or row.modified <= self._scope.through
+        else:
+            is_passed = self._undoes_marker(row) if row.marker else self._marker is None
+        rewind.add(version, undoes_write=is_passed, undoes_removal=False)
+        if row.marker and is_passed:
+            self._marker = row.modified
+        if row.marker or self._marker is None or rewind.target is not version:
             return None
-        step = self._decide_entry(entry)
-        self._has_put_back |= step.in_place
-        return step
+        outcome = self._claim_key(row)
+        return Step(outcome, row, self._marker, None, self._latest, as_latest=outcome is Outcome.RESTORED)
 
-    def _decide_entry(self, entry: TrashEntry) -> Step:
-        scope, row, latest = self._scope, entry.object, self._latest
-        is_null = row.version == NULL_VERSION
-        step = Step(Outcome.RESTORED_BEFORE, row, entry.removed, entry, latest)
-        if is_null and self._has_null:
-            return step._replace(outcome=Outcome.SUPERSEDED)
-        self._has_null |= is_null and not row.marker
-        if entry.restored and not is_null and (latest is not None or self._is_decided):
+    def _add_entry(self, entry: TrashEntry) -> Step | None:
+        scope, rewind, row, version = self._scope, self._rewind, entry.object, read_version(entry)
+        if entry.removed < scope.since or scope.entry not in {None, entry.id}:
+            return None
+        if entry.removed > scope.through:  # the key must not return to anything older
+            rewind.add(version, undoes_write=False, undoes_removal=True)
+            return None
+        is_back = entry.restored and self._is_versioned
+        step = Step(Outcome.RESTORED_BEFORE if is_back else Outcome.SUPERSEDED, row, entry.removed, entry, self._latest)
+        if rewind.has_added(version):
+            if is_back and not row.marker:  # an earlier restore has chosen it
+                rewind.target = rewind.target or version
             return step
-        has_newer = self._has_put_back or (latest is not None and latest.modified > row.modified)
-        is_noncurrent = has_newer and not (is_null and latest is not None and latest.version == NULL_VERSION)
-        if not row.marker:
-            return self._decide_object(step, entry, is_noncurrent=is_noncurrent)
-        is_undone = row.modified >= self._markers_since and not scope.entry
-        if is_null:  # it cannot return, but an old one shows that the key was deleted already
-            self._is_decided |= not is_undone
-        if is_null or (not self._is_decided and not has_newer and (is_undone or _is_object(latest))):
-            return step._replace(outcome=Outcome.HIDING)
-        self._is_decided |= not is_undone
-        return step._replace(outcome=Outcome.NONCURRENT, in_place=True)
+        if row.marker and (self._undoes_marker(row) or self._would_hide(row)):
+            rewind.add(version, undoes_write=True, undoes_removal=True)
+            return step if is_back else step._replace(outcome=Outcome.HIDING)
+        in_place = rewind.add(version, undoes_write=False, undoes_removal=True)
+        if in_place:
+            step = step._replace(outcome=Outcome.NONCURRENT, in_place=True)
+        if row.marker or rewind.target is not version:
+            return step
+        if not rewind.needs_copy(in_place=in_place):
+            return step._replace(outcome=Outcome.RESTORED)
+        if _is_object(self._latest) and (in_place or (is_back and not scope.entry)):
+            return step
+        if (outcome := self._claim_key(row)) is Outcome.KEY_EXISTS and entry.restored and not scope.entry:
+            outcome = Outcome.RESTORED_BEFORE
+        return step._replace(outcome=outcome, as_latest=outcome is Outcome.RESTORED)
 
-    def _decide_object(self, step: Step, entry: TrashEntry, *, is_noncurrent: bool) -> Step:
-        """Decides an entry that is no delete marker. `step` says that it is restored already."""
-        is_null = entry.object.version == NULL_VERSION
-        noncurrent = step._replace(outcome=Outcome.NONCURRENT, in_place=True)
-        if is_noncurrent and (self._is_decided or _is_object(self._latest) or not self._marker):
-            return step if entry.restored else noncurrent
-        if self._is_decided and not is_null:
-            return noncurrent
-        if (outcome := self._claim_key(entry.object)) is not Outcome.RESTORED:
-            return step if entry.restored and not self._scope.entry else step._replace(outcome=outcome)
-        self._has_hidden = True
-        return step._replace(outcome=outcome, in_place=is_noncurrent or not is_null, as_latest=is_noncurrent or is_null)
+    def _undoes_marker(self, row: ObjectRow) -> bool:
+        """Returns whether the marker belongs to the key's last deletion, and is selected."""
+        is_selected = self._markers_since <= row.modified <= self._scope.through
+        return is_selected and self._rewind.target is None and not self._scope.entry
+
+    def _would_hide(self, marker: ObjectRow) -> bool:
+        latest = self._latest
+        return (
+            self._rewind.target is None
+            and latest is not None
+            and not latest.marker
+            and latest.modified < marker.modified
+        )
 
     def _claim_key(self, row: ObjectRow) -> Outcome:
-        """Makes the version the key's object, or returns why not."""
+        """Returns RESTORED if a copy of the version may become the key's object, or else why not."""
         scope, latest = self._scope, self._latest
-        if latest is not None and not latest.marker:
-            source = read_writer(latest.headers).source
-            if source == row.modified:
-                return Outcome.RESTORED_BEFORE
-            is_displaced = source and not scope.entry  # a restore or an undo has chosen the object over this one
-            if is_displaced or not scope.replaces or latest.modified > scope.through:
-                return Outcome.RESTORED_BEFORE if is_displaced and scope.replaces else Outcome.KEY_EXISTS
-        if self._is_decided:
-            return Outcome.SUPERSEDED
-        self._is_decided = True
-        return Outcome.RESTORED
+        if latest is None or latest.marker:
+            return Outcome.RESTORED
+        source = read_writer(latest.headers).source
+        is_displaced = source and not scope.entry  # a restore or an undo has chosen the object over this one
+        if source == row.modified or (is_displaced and scope.replaces):
+            return Outcome.RESTORED_BEFORE
+        return Outcome.RESTORED if scope.replaces and latest.modified <= scope.through else Outcome.KEY_EXISTS
 
 
 def _is_object(row: ObjectRow | None) -> bool:

@@ -1,7 +1,7 @@
 """Decides what an undo does with each key.
 
-A key returns to its newest version that is not selected. A key whose latest version is not selected is left alone. A
-version that an earlier undo wrote stands for the version that it brought back, so undos can follow each other.
+It selects the changes, and `dwd.objects.rewind` chooses what returns, as it does for a restore. A version that an
+earlier undo wrote stands for the version that it brought back, so undos can follow each other.
 
 A destroyed version, which the trash or a backup still has, counts like any other if its destruction is selected.
 """
@@ -22,12 +22,13 @@ from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.undo.spec import UNDO_USER, UndoSpec
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
-from dwd.meta.core.shard.trash.commands import Cause, TrashEntry
+from dwd.meta.core.shard.trash.commands import TrashEntry
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.class_retention import require_class_kept
 from dwd.objects.core.edits import Reverted, revert_edits
 from dwd.objects.core.headers import decode_headers, decode_returning_headers
 from dwd.objects.encryption import EncryptionMode
+from dwd.objects.rewind import PastVersion, Removal, Rewind, read_version
 from dwd.objects.values import Caller
 
 NO_END = Stamp(1 << 62)
@@ -124,21 +125,6 @@ class Selection:
         return reverted
 
 
-class _Removal(NamedTuple):
-    stamp: Stamp
-    by: Writer
-    is_overwrite: bool
-
-
-class _Version(NamedTuple):
-    """A version of a key. `record` and `removal` are set if it was destroyed."""
-
-    content: ObjectRow | Content
-    is_null: bool
-    record: TrashEntry | SavedVersion | None = None
-    removal: _Removal | None = None
-
-
 class _Nulls(Enum):
     """What the newer changes of a key imply for its older null versions."""
 
@@ -163,12 +149,7 @@ class KeyHistory:
         self._writer = UNKNOWN
         self._is_in_trash = False
         self._latest: ObjectRow | None = None
-        self._previous = NO_END
-        """The timestamp of the version that was added last."""
-        self._is_previous_restored = False
-        """Whether an undo has brought that version back."""
-        self._target: _Version | None = None
-        """The version that the key returns to."""
+        self._rewind = Rewind(is_versioned=selection.is_versioned)
         self._is_settled = False
         """Whether older versions can no longer change the target."""
         self._undoes = False
@@ -178,7 +159,7 @@ class KeyHistory:
         self._is_thinned = False
         """Whether the trash has dropped the state before that version, and no older one lasted until the start."""
         self._nulls = _Nulls.OPEN
-        self._null_write: _Removal | None = None
+        self._null_write: Removal | None = None
         """The oldest write of a null version so far, which has replaced any null version before it."""
         self._deletion: Stamp | None = None
         """The time of a deletion whose object has not been added."""
@@ -197,22 +178,21 @@ class KeyHistory:
 
     def add(self, row: ObjectRow) -> None:
         self._latest = self._latest or row
-        self._add(_Version(row, row.version == NULL_VERSION))
+        self._add(read_version(row))
 
     def add_trashed(self, entry: TrashEntry) -> None:
         self._is_in_trash = True
         if entry.removed_by == self._selection.own:
             self._since_start = Outcome.GOES
-        removal = _Removal(entry.removed, entry.removed_by, entry.cause is Cause.OVERWRITE)
-        self._add(_Version(entry.object, entry.object.version == NULL_VERSION, entry, removal))
+        self._add(read_version(entry))
 
     def add_saved(self, saved: SavedVersion) -> None:
         """Adds a version from a backup, where only the write that replaced it tells who removed it."""
         is_null, since = saved.name.version == NULL_VERSION, self._selection.spec.since
-        removal = _Removal(self._deletion or since, UNKNOWN, is_overwrite=False)
+        removal = Removal(self._deletion or since, UNKNOWN, is_overwrite=False)
         if is_null and self._null_write and not self._deletion:
             removal = self._null_write
-        self._add(_Version(saved.content, is_null, saved, removal))
+        self._add(PastVersion(saved.content, is_null, saved, removal))
 
     def add_edited(self, row: ObjectRow) -> None:
         reverted = self._selection.revert_edits(row)
@@ -253,29 +233,29 @@ class KeyHistory:
             keeps_edits=self._keeps_edits,
         )
 
-    def _add(self, version: _Version) -> None:
+    def _add(self, version: PastVersion) -> None:
         stamp, writer = version.content.modified, read_writer(version.content.headers)
-        if stamp == self._previous:  # another record has the same version
+        if self._rewind.has_added(version):
             return
         if removal := version.removal:
             self._note_change(removal.stamp, removal.by)
             if version.is_null and removal.stamp >= self._selection.spec.since:
                 self._is_thinned = False
         is_selected = self._note_change(stamp, writer)
-        if not is_selected:
+        undoes_removal = self._may_undo_removal(version)
+        if self._rewind.add(version, undoes_write=is_selected, undoes_removal=undoes_removal):
             self._collect_missing(version)
         if not self._is_settled:
             if is_selected and version.is_null:
                 self.may_hide_loss |= not self._selection.is_recorded(stamp)
             if self._deletion and isinstance(version.record, SavedVersion):
                 self.may_hide_loss |= not self._selection.is_recorded(self._deletion)
-            self._advance(version, writer)
+            self._advance(version, writer, undoes_removal=undoes_removal)
         elif is_selected or (removal and not _is_back(version) and self._selection.selects(removal.stamp, removal.by)):
             self._remark = self._remark or Outcome.CHANGED_LATER
-        self._previous, self._deletion = stamp, None
-        self._is_previous_restored = writer.user == UNDO_USER and not version.content.marker
+        self._deletion = None
         if version.is_null:
-            self._null_write = _Removal(stamp, writer, is_overwrite=True)
+            self._null_write = Removal(stamp, writer, is_overwrite=True)
 
     def _note_change(self, stamp: Stamp, writer: Writer) -> bool:
         is_selected = self._selection.selects(stamp, writer)
@@ -286,12 +266,10 @@ class KeyHistory:
     def _is_unattributed(self, stamp: Stamp, writer: Writer) -> bool:
         return writer == UNKNOWN and self._selection.spec.since <= stamp < self._selection.until
 
-    def _collect_missing(self, version: _Version) -> None:
-        """Notes a version that was permanently deleted from a versioned bucket, if its ID is still free."""
+    def _collect_missing(self, version: PastVersion) -> None:
+        """Notes a version that can return under its own ID."""
         record, removal = version.record, version.removal
-        if not (record and removal and self._selection.is_versioned) or (version.is_null and self._null_write):
-            return
-        if removal.is_overwrite or (isinstance(record, TrashEntry) and record.restored):
+        if not (isinstance(record, TrashEntry | SavedVersion) and removal):
             return
         if version.is_null and self._awaited and self._awaited.saved == version.content.modified:
             return  # an undo that suspended versioning has brought it back under a new ID
@@ -302,17 +280,17 @@ class KeyHistory:
                 self._missing.append(record)
                 if isinstance(record, TrashEntry):
                     self.add_edited(record.object)
-        elif self._is_unattributed(removal.stamp, removal.by) and not self._returns_as_copy(version):
+        elif not self._returns_as_copy(version):
             self._left_missing = self._left_missing or Outcome.UNATTRIBUTED
 
-    def _returns_as_copy(self, version: _Version) -> bool:
+    def _returns_as_copy(self, version: PastVersion) -> bool:
         if self._awaited:
             return version.content.modified in {self._awaited.source, self._awaited.saved}
         return self._undoes and not (self._is_settled or self._is_doubtful)
 
-    def _advance(self, version: _Version, writer: Writer) -> None:
-        """Makes the version the target, unless it is undone or stays destroyed."""
-        stamp = version.content.modified
+    def _advance(self, version: PastVersion, writer: Writer, *, undoes_removal: bool) -> None:
+        """Notes what is undone on the way to the target. If an earlier undo wrote that, its source is judged too."""
+        stamp, rewind = version.content.modified, self._rewind
         awaited = self._awaited and (self._awaited.source or self._awaited.saved)
         if awaited is not None and stamp > awaited:
             return
@@ -321,15 +299,24 @@ class KeyHistory:
         else:
             was_awaiting = self._awaited is not None
             self._stop_awaiting()
-            if self._is_settled or not (was_awaiting or self._undo_removal(version)):
+            if self._is_settled:
                 return
+            if version.removal and not was_awaiting:
+                if not undoes_removal:
+                    self._keep_removal(version, version.removal)
+                    return
+                self._is_doubtful |= not (
+                    self._undoes or self._selection.selects(version.removal.stamp, version.removal.by)
+                )
+                self._undoes = True
         if self._selection.selects(stamp, writer):
-            self._target, self._undoes = None, True
+            rewind.target, self._undoes = None, True
             if version.is_null:
                 self._undone_null, record = stamp, version.record
                 self._is_thinned = isinstance(record, TrashEntry) and record.thinned >= self._selection.spec.since
             return
-        self._target = self._target or self._without_edits(version)
+        if rewind.target is None or rewind.target is version:
+            rewind.target = self._without_edits(version)
         if writer.user == UNDO_USER:
             self._awaited = writer
         else:
@@ -337,7 +324,7 @@ class KeyHistory:
             if self._is_unattributed(stamp, writer):
                 self._remark = Outcome.UNATTRIBUTED
 
-    def _without_edits(self, version: _Version) -> _Version:
+    def _without_edits(self, version: PastVersion) -> PastVersion:
         if not isinstance(row := version.content, ObjectRow):
             return version
         reverted = self._selection.revert_edits(row)
@@ -352,33 +339,29 @@ class KeyHistory:
         """Handles an earlier undo whose source is in no record. A recent one from a backup may be a bad change."""
         awaited, self._awaited, spec = self._awaited, None, self._selection.spec
         if awaited and awaited.saved >= spec.since and not self._undoes:
-            self._target, self._undoes, self._is_doubtful = None, True, not spec.selects(UNKNOWN)
+            self._rewind.target, self._undoes, self._is_doubtful = None, True, not spec.selects(UNKNOWN)
         elif awaited:
             self._is_settled = True
 
-    def _undo_removal(self, version: _Version) -> bool:
-        """Returns whether the version would still exist without the selected changes."""
-        if (removal := version.removal) is None:
-            return True
-        if version.is_null and self._nulls in {_Nulls.DELETED, _Nulls.LOST}:
+    def _may_undo_removal(self, version: PastVersion) -> bool:
+        """Returns whether a selected change, or one by an unknown writer, has destroyed the version."""
+        if (removal := version.removal) is None or self._is_null_gone(version):
             return False
-        if not self._selection.selects(removal.stamp, removal.by):
-            if not self._is_unattributed(removal.stamp, removal.by):
-                if version.is_null:
-                    self._keep_null_removal(removal)
-                return False
-            self._is_doubtful |= not self._undoes
-        self._undoes = True
-        return True
+        return self._selection.selects(removal.stamp, removal.by) or self._is_unattributed(removal.stamp, removal.by)
 
-    def _keep_null_removal(self, removal: _Removal) -> None:
+    def _is_null_gone(self, version: PastVersion) -> bool:
+        return version.is_null and self._nulls in {_Nulls.DELETED, _Nulls.LOST}
+
+    def _keep_removal(self, version: PastVersion, removal: Removal) -> None:
+        if not version.is_null or self._is_null_gone(version):
+            return
         if not removal.is_overwrite:
             self._nulls = _Nulls.WITHDRAWN if removal.by.user == UNDO_USER else _Nulls.DELETED
         elif self._undoes and self._nulls is _Nulls.OPEN:
             self._nulls = _Nulls.LOST
 
     def _decide_latest(self, *, has_backup: bool) -> Decision | None:
-        key, latest, target = self.key, self._latest, self._target
+        key, latest, target = self.key, self._latest, self._rewind.target
         if latest and latest.modified >= self._selection.until:
             return self._decide_written_since_start(latest)
         if latest is None and self._since_start:
@@ -398,19 +381,20 @@ class KeyHistory:
         selection, deletion = self._selection, self._deletion
         if self._is_thinned:
             return True
-        if self._target or self._nulls is not _Nulls.OPEN:
+        if self._rewind.target or self._nulls is not _Nulls.OPEN:
             return self._nulls is _Nulls.LOST
         if deletion and not selection.is_recorded(deletion):
-            if self._is_previous_restored:
+            previous = self._rewind.previous
+            if previous and not previous.content.marker and read_writer(previous.content.headers).user == UNDO_USER:
                 return selection.spec.selects(UNKNOWN) and not has_backup
             return not any(first <= deletion <= last for first, last in selection.undo_periods)
         return self._undone_null is not None and not (has_backup or selection.is_recorded(self._undone_null))
 
-    def _decide_return(self, target: _Version | None) -> Decision | None:
+    def _decide_return(self, target: PastVersion | None) -> Decision | None:
         if target is None:
             return Decision(self.key, Outcome.GOES, self._latest)
         key, latest, content, record = self.key, self._latest, target.content, target.record
-        if record in self._missing[:1] and (latest is None or latest.modified < content.modified):
+        if not self._rewind.needs_copy(in_place=record in self._missing[:1]):
             return None  # it becomes the latest version under its own ID
         if isinstance(content, ObjectRow):
             trashed = record if isinstance(record, TrashEntry) else None
@@ -432,9 +416,9 @@ class KeyHistory:
         return Decision(self.key, Outcome.CHANGED_LATER) if self.has_matched else None
 
 
-def _is_back(version: _Version) -> bool:
+def _is_back(version: PastVersion) -> bool:
     """Returns whether a destroyed version has returned from the trash under its own ID."""
-    return isinstance(version.record, TrashEntry) and bool(version.record.restored) and not version.is_null
+    return version.removal is not None and version.removal.is_restored and not version.is_null
 
 
 def _look_alike(current: ObjectRow | None, wanted: ObjectRow | Content | None) -> bool:
