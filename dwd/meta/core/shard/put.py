@@ -17,8 +17,7 @@ from dwd.meta.core.shard.commands import (
     DeleteSeen,
     PutObject,
 )
-from dwd.meta.core.shard.replication import local_writes, reservations, slots
-from dwd.meta.core.shard.replication.rows import Content, Slot
+from dwd.meta.core.shard.replication import reservations
 from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.shard.strong import drafts
 from dwd.meta.core.shard.trash import restore
@@ -180,7 +179,7 @@ def _restore_from_trash(shard: Shard, command: CopyInsideShard, source: TrashSou
     if source.in_place:
         if command.era or (command.versioning is Versioning.OFF and (version.marker or not version.is_null)):
             raise InvalidArgument("meta.needs_versioning", f"bucket {bucket} keeps no versions")
-        if any(versions.find(shard.tx, bucket, key, name) for name in (version.name, version.stamp)):
+        if restore.is_id_taken(shard.tx, bucket, key, version):
             raise Conflict("objects.precondition_failed", "the version exists already")
         quotas.check(shard, bucket, key, size, None, Versioning.ENABLED, command.room)
     else:
@@ -194,14 +193,9 @@ def _restore_from_trash(shard: Shard, command: CopyInsideShard, source: TrashSou
     if not source.in_place:
         name = store_object(shard, command, new, old, at)
         return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, size=size, count=name)
-    content = Content(
-        size=size, etag=new.etag, modified=source.entry.modified, marker=version.marker, lock=version.lock
-    )
-    slot = Slot(key=command.key, name=version.name)
-    slots.replace_version(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=0)
-    written = local_writes.make_version_time(shard, bucket, at)
-    local_writes.record_write(shard, bucket, key, slot.name, written, size=size, etag=new.etag)
-    return Receipt(index=at.index, stamp=at.stamp, size=size, count=slot.name)
+    is_versioned = command.versioning is not Versioning.OFF
+    restore.put_back(shard, bucket, command.key, version, new, at, is_versioned=is_versioned)
+    return Receipt(index=at.index, stamp=at.stamp, size=size, count=version.name)
 
 
 def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt:

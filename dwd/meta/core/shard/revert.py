@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.base.versions import LATEST, NULL_VERSION, Versioning
+from dwd.base.versions import LATEST, NULL_VERSION
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
-from dwd.meta.core.shard.replication import local_writes, reservations, slots
+from dwd.meta.core.shard.replication import reservations
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
 from dwd.meta.core.shard.state import Shard, check_metadata
@@ -55,7 +55,7 @@ def _revert_key(shard: Shard, command: RevertKeys, reversion: Reversion, inline_
         return False
     content = Content(size=new.size, etag=new.etag, modified=stamp, marker=not reversion.source, lock=reversion.lock)
     slot = Slot(key=reversion.key, name=NULL_VERSION if command.unversioned else stamp)
-    _store(shard, bucket, slot, (content, new), at, is_versioned=not command.unversioned)
+    restore.store(shard, bucket, slot, (content, new), at, is_versioned=not command.unversioned)
     return True
 
 
@@ -76,23 +76,13 @@ def _put_back(shard: Shard, bucket: str, key: bytes, trashed: TrashSource, inlin
     created, entry = trashed.created, trashed.entry
     if (old := restore.find(shard.tx, bucket, key, created, entry)) is None:
         return False
-    if versions.find(shard.tx, bucket, key, old.name) or versions.find(shard.tx, bucket, key, old.stamp):
+    if restore.is_id_taken(shard.tx, bucket, key, old):
         primary_key = (bucket, key, created, entry.modified, entry.removed)
         shard.tx.run(f"UPDATE trash SET restored = 1 WHERE {schema.ONE}", primary_key)
         return False
     if new := restore.reuse(shard, bucket, key, created, entry, old.content.headers, inline_id=inline_id):
-        content = Content(size=new.size, etag=new.etag, modified=entry.modified, marker=old.marker, lock=old.lock)
-        _store(shard, bucket, Slot(key=key.decode(), name=old.name), (content, new), at, is_versioned=True)
+        restore.put_back(shard, bucket, key.decode(), old, new, at, is_versioned=True)
     return True
-
-
-def _store(
-    shard: Shard, bucket: str, slot: Slot, coming: tuple[Content, objects.NewObject], at: At, *, is_versioned: bool
-) -> None:
-    versioning, new = Versioning.ENABLED if is_versioned else Versioning.OFF, coming[1]
-    slots.replace_version(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, is_vacant=is_versioned)
-    written = local_writes.make_version_time(shard, bucket, at)
-    local_writes.record_write(shard, bucket, slot.key.encode(), slot.name, written, size=new.size, etag=new.etag)
 
 
 def _was_deleted_since(shard: Shard, bucket: str, key: bytes, stamp: int) -> bool:
