@@ -19,7 +19,7 @@ from typing import NamedTuple
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
-from dwd.base.versions import Versioning
+from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.base.writers import read_writer
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.queries import ListVersions
@@ -80,6 +80,8 @@ class Step(NamedTuple):
     """Whether the entry returns under its former ID and time."""
     as_latest: bool = False
     """Whether a copy becomes the key's latest version."""
+    obstacle: ObjectRow | None = None
+    """The delete marker that has taken the entry's null ID, and is removed first."""
 
     @property
     def is_overwrite(self) -> bool:
@@ -149,6 +151,8 @@ class _KeyPlan:
     ) -> None:
         self.key, self._scope, self._markers_since, self._latest = key, scope, markers_since, latest
         self._rewind, self._is_versioned = Rewind(is_versioned=is_versioned), is_versioned
+        self._source = read_writer(latest.headers).source if latest and not latest.marker else 0
+        """The time of the version of which the key's object is a copy, if a restore or an undo has written that."""
         self._unlisted = latest
         """The latest version, until it is added. The listing omits it if it is old."""
         self._marker: Stamp | None = None
@@ -194,39 +198,40 @@ class _KeyPlan:
         if row.marker and (self._undoes_marker(row) or self._would_hide(row)):
             rewind.add(version, undoes_write=True, undoes_removal=True)
             return step if is_back else step._replace(outcome=Outcome.HIDING)
-        in_place = rewind.add(version, undoes_write=False, undoes_removal=True)
-        if in_place:
-            step = step._replace(outcome=Outcome.NONCURRENT, in_place=True)
-        if row.marker or rewind.target is not version:
-            return step
-        if not rewind.needs_copy(in_place=in_place):
+        in_place, obstacle = rewind.add(version, undoes_write=False, undoes_removal=True), rewind.find_obstacle(version)
+        has_older_null = version.is_null and self._unlisted is not None and self._unlisted.version == NULL_VERSION
+        if in_place and not (_is_object(obstacle) or has_older_null):  # an upload or an import keeps the null ID
+            step = step._replace(outcome=Outcome.NONCURRENT, in_place=True, obstacle=obstacle)
+        return self._plan_target(step, entry) if rewind.target is version and not row.marker else step
+
+    def _plan_target(self, step: Step, entry: TrashEntry) -> Step:
+        """Makes the entry the key's object if it may. `step` says what becomes of it otherwise."""
+        is_repeated = entry.restored and not self._scope.entry
+        if not self._rewind.needs_copy(in_place=step.in_place):
             return step._replace(outcome=Outcome.RESTORED)
-        if _is_object(self._latest) and (in_place or (is_back and not scope.entry)):
+        outcome = self._claim_key(step.row)
+        is_hidden = step.in_place and self._marker and outcome is Outcome.RESTORED  # like any version behind a marker
+        if _is_object(self._latest) and (step.in_place or (is_repeated and self._is_versioned)) and not is_hidden:
             return step
-        if (outcome := self._claim_key(row)) is Outcome.KEY_EXISTS and entry.restored and not scope.entry:
+        if outcome is Outcome.KEY_EXISTS and is_repeated:
             outcome = Outcome.RESTORED_BEFORE
         return step._replace(outcome=outcome, as_latest=outcome is Outcome.RESTORED)
 
     def _undoes_marker(self, row: ObjectRow) -> bool:
         """Returns whether the marker belongs to the key's last deletion, and is selected."""
         is_selected = self._markers_since <= row.modified <= self._scope.through
-        return is_selected and self._rewind.target is None and not self._scope.entry
+        is_last = self._rewind.target is None or 0 < self._source < row.modified
+        return is_selected and is_last and not self._scope.entry
 
     def _would_hide(self, marker: ObjectRow) -> bool:
-        latest = self._latest
-        return (
-            self._rewind.target is None
-            and latest is not None
-            and not latest.marker
-            and latest.modified < marker.modified
-        )
+        is_uncovered = self._latest is not None and not self._latest.marker and self._latest.modified < marker.modified
+        return is_uncovered and self._rewind.target is None
 
     def _claim_key(self, row: ObjectRow) -> Outcome:
         """Returns RESTORED if a copy of the version may become the key's object, or else why not."""
-        scope, latest = self._scope, self._latest
+        scope, latest, source = self._scope, self._latest, self._source
         if latest is None or latest.marker:
             return Outcome.RESTORED
-        source = read_writer(latest.headers).source
         is_displaced = source and not scope.entry  # a restore or an undo has chosen the object over this one
         if source == row.modified or (is_displaced and scope.replaces):
             return Outcome.RESTORED_BEFORE

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import groupby
 
 from dwd.base.crdt.clock import SKEW_MS_MAX, dot_at
@@ -14,18 +13,18 @@ from dwd.base.ids import JobId, RegionId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS, counted
 from dwd.base.versions import LATEST
-from dwd.base.writers import Writer, add_writer, read_writer
+from dwd.base.writers import Writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.commands import Precondition, Reversion, RevertKeys
+from dwd.meta.core.shard.commands import Precondition, RevertKeys
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.shard.replication.rows import Reservation
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.conditional import reserve_keys_and_commit
-from dwd.objects.context import Context, lock_for
-from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
+from dwd.objects.context import Context
 from dwd.objects.expiration import is_expiring
 from dwd.objects.restore_plan import PAUSE_MS, Outcome, Scope, Step
+from dwd.objects.reversions import build_reversion, remove_obstacle
 from dwd.objects.trash import IF_ABSENT, restore_entry
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -113,16 +112,21 @@ async def apply_step(context: Context, bucket: BucketRow, writer: Writer, step: 
     """Writes what the step plans, unless the key has changed since. Raises the errors of a put."""
     deadline, latest = context.clock.monotonic() + CALL_SECONDS, step.latest
     try:
-        if step.entry is None:
-            await _copy_hidden_version(context, bucket, writer, step, deadline)
-            return step.outcome
-        restore = partial(restore_entry, context, bucket, step.entry, writer, deadline=deadline)
-        if step.in_place:
-            await restore(in_place=True)
-        if step.as_latest:
-            await restore(
-                precondition=Precondition(if_match=(latest.etag,)) if latest and not latest.marker else IF_ABSENT
+        if step.obstacle:
+            await remove_obstacle(context, bucket, writer, step.obstacle, deadline=deadline)
+        if step.entry:
+            precondition = Precondition(if_match=(latest.etag,)) if latest and not latest.marker else IF_ABSENT
+            await restore_entry(
+                context,
+                bucket,
+                step.entry,
+                writer,
+                precondition=precondition,
+                in_place=step.in_place,
+                deadline=deadline,
             )
+        if step.as_latest and (step.in_place or step.entry is None):
+            await _copy_hidden_version(context, bucket, writer, step, deadline)
     except (Conflict, NotFound) as error:
         if error.code == "trash.no_such_entry":
             return Outcome.GONE
@@ -141,25 +145,17 @@ async def _copy_hidden_version(
 ) -> None:
     """Adds the version again, as an undo does. Removing the marker instead would let a rule expire it at once."""
     meta, row, latest = context.meta, step.row, step.latest.modified if step.latest else step.removed
-    headers, federation = decode_returning_headers(row.headers), meta.view.federation()
+    federation = meta.view.federation()
     # The time must follow the marker's, and precede that of the shard, whose clock may be behind.
     unix_ms = max(stamp_ms(latest) + 1, context.clock.unix_ms() - SKEW_MS_MAX)
     if unix_ms >= context.clock.unix_ms():
         await asyncio.sleep((unix_ms + 1 - context.clock.unix_ms()) / 1000)
-    reversion = Reversion(
-        key=row.key,
-        latest=latest,
-        headers=add_writer(encode_without_writer(headers), writer._replace(source=row.modified)),
-        source=row.version,
-        source_seen=row.changed,
-        lock=lock_for(context, bucket, row.key, headers),
-    )
     command = RevertKeys(
         job=JobId(0),
         bucket=bucket.name,
         bucket_epoch=bucket.epoch,
         stamp=dot_at(stamp_from_unix_ms(unix_ms), federation.own.number if federation else RegionId(0)),
-        reversions=(reversion,),
+        reversions=(build_reversion(context, bucket, writer, row, step.entry, latest),),
     )
 
     async def commit(reservations: Mapping[str, Reservation]) -> int:

@@ -53,7 +53,9 @@ class Rewind:
         self._newest_present = 0
         """The timestamp of the newest version that still exists."""
         self._is_null_taken = False
-        """Whether a newer null version exists, or was written by a change that stays. A key can hold only one."""
+        """Whether the write of a newer null version stays. A key can hold only one."""
+        self._undone_null: ObjectRow | None = None
+        """The key's null version, if its write is taken back."""
 
     def has_added(self, version: PastVersion) -> bool:
         """Returns whether this is a further record of the previous version, which must not be added again."""
@@ -65,12 +67,20 @@ class Rewind:
         is_id_free = not self._is_null_taken if version.is_null else not (removal and removal.is_overwrite)
         if removal is None:
             self._newest_present = max(self._newest_present, version.content.modified)
-        if version.is_null and (removal is None or not undoes_write):
+        if version.is_null and not undoes_write:
             self._is_null_taken = True
+        elif version.is_null and removal is None and isinstance(version.content, ObjectRow):
+            self._undone_null = version.content
         if undoes_write or (removal and not undoes_removal):
             return False
         self.target = self.target or version
+        if self.find_obstacle(version) and (self.target is version or version.content.marker):
+            return False  # a copy keeps the target, and an older marker is not worth a removal
         return self._is_versioned and is_id_free and removal is not None and not removal.is_restored
+
+    def find_obstacle(self, version: PastVersion) -> ObjectRow | None:
+        """Returns the undone null version that must be removed before this one can return under its ID."""
+        return self._undone_null if version.is_null else None
 
     def needs_copy(self, *, in_place: bool) -> bool:
         """Returns whether the target becomes the key's latest version only if it is written again.

@@ -16,7 +16,7 @@ from dwd.base.errors import PermissionDenied
 from dwd.base.formats.classification import UNCLASSIFIED, Classification
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
-from dwd.base.versions import NULL_VERSION
+from dwd.base.versions import NULL_VERSION, UNLOCKED
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, read_writer
 from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.undo.spec import UNDO_USER, UndoSpec
@@ -68,6 +68,8 @@ class Decision(NamedTuple):
     """The entry that has `source`, if that is in the trash."""
     missing: tuple[TrashEntry | SavedVersion, ...] = ()
     """The permanently deleted versions that return under their own IDs, newest first."""
+    obstacle: ObjectRow | None = None
+    """The undone null version that goes to the trash, because one of those needs its ID."""
     writer: Writer = UNKNOWN
     """Who made the last change that is undone."""
     is_partial: bool = False
@@ -171,6 +173,7 @@ class KeyHistory:
         self._awaited: Writer | None = None
         """An earlier undo, until the version that it brought back is added. The newer ones are undone already."""
         self._missing: list[TrashEntry | SavedVersion] = []
+        self._obstacle: ObjectRow | None = None
         self._left_missing: Outcome | None = None
         """Why a permanently deleted version does not return."""
         self._edited: list[ObjectRow] = []
@@ -227,6 +230,7 @@ class KeyHistory:
                 decision = Decision(self.key, Outcome.EDITS_REVERTED if self._edited else Outcome.EDITS_STAY)
         return decision and decision._replace(
             missing=missing,
+            obstacle=self._obstacle,
             writer=self._writer,
             is_partial=is_partial,
             edited=tuple(self._edited),
@@ -273,11 +277,14 @@ class KeyHistory:
             return
         if version.is_null and self._awaited and self._awaited.saved == version.content.modified:
             return  # an undo that suspended versioning has brought it back under a new ID
+        obstacle = self._rewind.find_obstacle(version)
         if self._selection.selects(removal.stamp, removal.by):
-            if isinstance(record, SavedVersion) and record.lacks_data:
+            is_locked = obstacle and (obstacle.lock != UNLOCKED or self._selection.classes.has_retention_or_hold)
+            if is_locked or (isinstance(record, SavedVersion) and (record.lacks_data or obstacle)):
                 self._left_missing = Outcome.UNRECOVERABLE
             elif len(self._missing) < MISSING_MAX:
                 self._missing.append(record)
+                self._obstacle = obstacle or self._obstacle
                 if isinstance(record, TrashEntry):
                     self.add_edited(record.object)
         elif not self._returns_as_copy(version):
@@ -299,16 +306,8 @@ class KeyHistory:
         else:
             was_awaiting = self._awaited is not None
             self._stop_awaiting()
-            if self._is_settled:
+            if self._is_settled or not (was_awaiting or self._pass_removal(version, is_undone=undoes_removal)):
                 return
-            if version.removal and not was_awaiting:
-                if not undoes_removal:
-                    self._keep_removal(version, version.removal)
-                    return
-                self._is_doubtful |= not (
-                    self._undoes or self._selection.selects(version.removal.stamp, version.removal.by)
-                )
-                self._undoes = True
         if self._selection.selects(stamp, writer):
             rewind.target, self._undoes = None, True
             if version.is_null:
@@ -352,9 +351,18 @@ class KeyHistory:
     def _is_null_gone(self, version: PastVersion) -> bool:
         return version.is_null and self._nulls in {_Nulls.DELETED, _Nulls.LOST}
 
-    def _keep_removal(self, version: PastVersion, removal: Removal) -> None:
-        if not version.is_null or self._is_null_gone(version):
-            return
+    def _pass_removal(self, version: PastVersion, *, is_undone: bool) -> bool:
+        """Notes the version's removal, and returns whether it would exist without the undone changes."""
+        if (removal := version.removal) is None:
+            return True
+        if is_undone:
+            self._is_doubtful |= not (self._undoes or self._selection.selects(removal.stamp, removal.by))
+            self._undoes = True
+        elif version.is_null and not self._is_null_gone(version):
+            self._keep_null_removal(removal)
+        return is_undone
+
+    def _keep_null_removal(self, removal: Removal) -> None:
         if not removal.is_overwrite:
             self._nulls = _Nulls.WITHDRAWN if removal.by.user == UNDO_USER else _Nulls.DELETED
         elif self._undoes and self._nulls is _Nulls.OPEN:

@@ -261,8 +261,10 @@ class _Undo:
             return None
         saved = [decision.saved for decision in due if decision.saved]
         skipped = await reverter.restore(saved, source, budget) if source else set()
+        await reverter.remove_obstacles(decisions)
         is_applied = await reverter.put_back(missing, source, budget)
         full = (decision for decision in decisions if len(decision.missing) == MISSING_MAX)
+        is_applied &= not any(decision.obstacle for decision in decisions)  # its removal may uncover a bad version
         if not is_applied or any(count_unreadable(decision, reverter.unreadable) < MISSING_MAX for decision in full):
             cursor.has_matched = True
             return None

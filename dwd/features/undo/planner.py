@@ -46,8 +46,8 @@ SAMPLE_SECONDS = 3.0
 SAMPLE_KEYS = 5_000
 """A plan stops counting after this time, or this many affected keys."""
 _ACTIONS = {
-    Keeping.VERSIONS: "add versions and delete markers, and remove none",
-    Keeping.SUSPENDED_VERSIONS: "add versions and delete markers, and remove none",
+    Keeping.VERSIONS: "add versions and delete markers, and destroy none",
+    Keeping.SUSPENDED_VERSIONS: "add versions and delete markers, and destroy none",
     Keeping.TRASH: "move the objects that are replaced or go to the trash",
     Keeping.NEW_TRASH: "turn the bucket's trash on if objects are replaced or go, to keep those (--overwrite does not)",
     Keeping.NOWHERE: "replace and delete objects for good",

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from itertools import groupby
 
 from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import GroupId, Stamp
 from dwd.base.units import KIB
-from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
-from dwd.base.writers import Writer, add_writer
+from dwd.base.versions import NULL_VERSION, Versioning
+from dwd.base.writers import add_writer
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.restore.core.items import Item, split_by_size
@@ -31,16 +31,15 @@ from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
 from dwd.objects.class_retention import classification_of, rules_changed_error
 from dwd.objects.conditional import reserve_keys_and_commit
-from dwd.objects.context import lock_for, propose
+from dwd.objects.context import propose
 from dwd.objects.core.edits import record_undo
-from dwd.objects.core.headers import decode_returning_headers, encode_without_writer
+from dwd.objects.reversions import build_reversion, choose_lock, encode_returning_headers, remove_obstacle
 from dwd.objects.versions import build_description
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import for_each_concurrent
 
 BATCH_BYTES = 768 * KIB
 """The most bytes of keys, headers and inline data that one command writes."""
-HEADERS_CACHED = 128
 EDITS_AT_ONCE = 32
 
 
@@ -56,6 +55,12 @@ class Reverter:
     async def revert(self, decisions: Sequence[Decision]) -> bool:
         """Returns keys to their earlier versions, or hides them. Returns False if some key has changed meanwhile."""
         return await self._propose([(self._build_reversion(due), due.source) for due in decisions]) == len(decisions)
+
+    async def remove_obstacles(self, decisions: Sequence[Decision]) -> None:
+        async def remove(row: ObjectRow) -> None:
+            await remove_obstacle(self._dr.objects, self._bucket, self._writer, row, deadline=self._dr.deadline())
+
+        await for_each_concurrent([due.obstacle for due in decisions if due.obstacle], remove, at_once=EDITS_AT_ONCE)
 
     async def put_back(
         self, missing: Sequence[TrashEntry | SavedVersion], source: Source | None, budget: ByteBudget
@@ -133,35 +138,21 @@ class Reverter:
 
     def _build_reversion(self, decision: Decision) -> Reversion:
         source, latest = decision.source, decision.latest.modified if decision.latest else Stamp(0)
-        writer = Writer(UNDO_USER, self._writer.key, source.modified if source else 0)
         if source is None or source.marker:
+            writer = self._writer._replace(source=source.modified if source else 0)
             return Reversion(key=decision.key, latest=latest, headers=add_writer(b"", writer))
-        return Reversion(
-            key=decision.key,
-            latest=latest,
-            headers=add_writer(_encode_returning_headers(source.headers), writer),
-            source=source.version,
-            source_seen=source.changed,
-            lock=self._choose_lock(decision.key, source.headers),
-            trashed=TrashSource(created=self._bucket.created, entry=decision.trashed.id) if decision.trashed else None,
-        )
+        return build_reversion(self._dr.objects, self._bucket, self._writer, source, decision.trashed, latest)
 
     def _build_item(self, saved: SavedVersion) -> Item:
         key, headers = saved.name.key, saved.content.headers
         content = replace(
             saved.content,
             modified=self._stamp,
-            headers=add_writer(_encode_returning_headers(headers), self._writer._replace(saved=saved.content.modified)),
-            lock=self._choose_lock(key, headers),
+            headers=add_writer(encode_returning_headers(headers), self._writer._replace(saved=saved.content.modified)),
+            lock=choose_lock(self._dr.objects, self._bucket, key, headers),
         )
         name = NULL_VERSION if self._bucket.versioning is Versioning.OFF else self._stamp
         return Item(saved=saved, bucket=self._bucket.name, slot=Slot(key=key, name=name), content=content)
-
-    def _choose_lock(self, key: str, headers: bytes) -> Lock:
-        """Returns the lock that any new version of the key would get."""
-        if not self._bucket.object_lock:
-            return UNLOCKED
-        return lock_for(self._dr.objects, self._bucket, key, decode_returning_headers(headers))
 
 
 async def revert_edits(dr: DrContext, bucket: BucketRow, selection: Selection, rows: Sequence[ObjectRow]) -> None:
@@ -182,11 +173,6 @@ async def revert_edits(dr: DrContext, bucket: BucketRow, selection: Selection, r
                 raise Unavailable(error.code, error.message) from error
 
     await for_each_concurrent(rows, revert, at_once=EDITS_AT_ONCE)
-
-
-@lru_cache(HEADERS_CACHED)
-def _encode_returning_headers(encoded: bytes) -> bytes:
-    return encode_without_writer(decode_returning_headers(encoded))
 
 
 def _measure(due: tuple[Reversion, ObjectRow | None]) -> int:

@@ -1126,3 +1126,40 @@ async def test_thinning_an_older_state_does_not_hide_the_loss_of_a_later_one(pla
     await plain.meta.shard(group, DropTrash(bucket="photos", limit=1), deadline=soon())
     await undo(plain, since, fails=INCOMPLETE)
     assert await read_all(plain) == {"a": b"bad"}
+
+
+@pytest.mark.parametrize("bad", [None, b"bad"])
+async def test_noncurrent_null_version_returns_although_a_bad_one_has_its_id(plain, bad):
+    async def list_contents():
+        return {row.etag for row in await list_rows(plain) if not row.marker}
+
+    await write(plain, OWNER, a=b"first")
+    await plain.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await write(plain, OWNER, a=b"second")
+    contents, since = await list_contents(), await now()
+    await plain.objects.set_versioning(THIEF, "photos", Versioning.SUSPENDED, deadline=soon())
+    await write(plain, THIEF, a=bad)
+    job = await undo(plain, since, access_key="leaked")
+    assert (await read_all(plain), await list_contents()) == ({"a": b"second"}, contents)
+    await undo(plain, since, access_key="leaked", check="true")
+    await undo(plain, since, access_key=job_name(job.job))
+    assert (await read_all(plain)).get("a") == bad
+
+
+async def test_undo_fails_until_the_id_of_a_null_version_from_a_backup_is_free(plain, tmp_path):
+    await turn_trash_off(plain)
+    await write(plain, OWNER, a=b"first")
+    await plain.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await write(plain, OWNER, a=b"second")
+    _, first = await list_rows(plain)
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    since = await now()
+    await plain.objects.set_versioning(THIEF, "photos", Versioning.SUSPENDED, deadline=soon())
+    await write(plain, THIEF, a=b"bad")
+    row = await undo(plain, since, force=True, fails=INCOMPLETE)
+    assert "still lack an older version" in row.error
+    await plain.objects.delete_version(OWNER, "photos", "a", "null", deadline=soon())
+    await undo(plain, since, force=True)
+    assert (await list_rows(plain))[-1].etag == first.etag
+    assert await read_all(plain) == {"a": b"second"}
