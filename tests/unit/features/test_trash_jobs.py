@@ -17,6 +17,7 @@ from dwd.api.console.rendering import Renderer
 from dwd.api.console.user_site import restores
 from dwd.api.console.user_site import trash as user_trash
 from dwd.api.plugins.registry import CATALOGUE
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.base.ids import parse_job_name
 from dwd.base.settings.proposal import Proposal
@@ -28,7 +29,7 @@ from dwd.features.trash.api import TrashServicer
 from dwd.features.trash.purge_job import PurgeKind
 from dwd.features.trash.selection import Selection
 from dwd.meta.core.shard.queries import ListVersions
-from dwd.meta.core.shard.trash.commands import DropTrash
+from dwd.meta.core.shard.trash.commands import DropTrash, ListTrash
 from dwd.meta.trash.client import Trash
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
@@ -331,6 +332,28 @@ async def test_user_waits_while_other_users_jobs_are_at_their_limit(store, held)
     assert await submit_until_done(sign_in(store, "z", prefix="c"), **jobs[-1]) == "Restored 1 file."
 
 
+async def test_user_restores_only_single_files_until_an_upgrade_is_finalized(store, monkeypatch):
+    for key in "ab":
+        await store.write(key, b"1", None)
+    view = sign_in(store)
+    view.services.objects, view.middleware = store.parts.objects, store.middleware
+    page = await Trash(store.meta, CLOCK).page(
+        ListTrash(bucket="photos", created=store.meta.view.bucket("photos").created)
+    )
+    with monkeypatch.context() as upgrade:
+        upgrade.setattr(store.meta, "version", lambda _: gates.TRASH)  # the version of release 1.5
+        with pytest.raises(Conflict, match="being upgraded") as raised:
+            await submit_until_done(view)
+        assert "restore single files" in raised.value.hint
+        assert not (await store.parts.jobs.page(kind="trash.restore", over=True, limit=1, deadline=soon())).jobs
+        assert not store.parts.jobs.live(), "a node of release 1.5 could not run the job"
+        form = Arguments({"selected.1": user_trash._encode_token(page.entries[0])})
+        await user_trash._restore_file(view, form, replaces=False)
+        assert list(await store.read_all()) == ["a"]
+    assert await submit_until_done(view) == "Restored 1 file."
+    assert list(await store.read_all()) == ["a", "b"]
+
+
 async def test_users_job_does_not_bring_a_deleted_bucket_back(store, held, monkeypatch):
     run = restore_job.RestoreKind.run
 
@@ -454,6 +477,16 @@ async def test_removed_delete_marker_does_not_hide_an_object_again(store):
     await store.objects.delete_version(OWNER, "photos", "a", version_id((await store.list_rows())[0]), deadline=soon())
     await store.run_job("restore", fails="trash.key_exists")
     assert await store.read_all() == {"a": b"1"}
+
+
+async def test_deleted_version_returns_although_it_has_uncovered_an_older_one(store):
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"1", b"2")
+    rows = await store.list_rows()
+    await store.objects.delete_version(OWNER, "photos", "a", version_id(rows[0]), deadline=soon())
+    assert await store.run_job("restore") == "1 entry: 1 restored"
+    assert await store.run_job("restore", replace="true") == "1 entry: 1 already restored"
+    assert [row.version for row in await store.list_rows()] == [row.version for row in rows]
 
 
 async def test_object_returns_when_versioning_is_suspended(store):
