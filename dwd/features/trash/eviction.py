@@ -1,28 +1,24 @@
-"""Drops entries before their time, the oldest of a bucket first, and reports which buckets lost them."""
+"""Drops entries before their time, the oldest of a bucket first."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Collection, Mapping
 
 import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
-from dwd.base.units import DAY_MS, HOUR_SECONDS
 from dwd.features.context import FeatureContext
 from dwd.features.trash.core.fairness import BucketId, Claim, choose_claim
-from dwd.features.trash.core.reach import Reach
-from dwd.features.trash.signals import EVICTED, THINNED
+from dwd.features.trash.losses import LossReporter
 from dwd.features.trash.survey import Place, get_survey
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
-from dwd.meta.trash.buckets import exists, find_owner, report_eviction
-from dwd.meta.trash.settings import trash_seconds
-from dwd.runtime.observability.metrics import Reading
+from dwd.meta.core.shard.trash.state import Loss
+from dwd.meta.trash.buckets import exists, find_owner
 
 COMMANDS_MAX = 16
 COMMAND_SECONDS = 3.0
@@ -34,7 +30,6 @@ PORTIONS = 4
 """The bucket that gives way is chosen at least this often in a step."""
 AGE_SHARE, SPAN_MS_MIN = 0.05, 250
 """The order of a bucket's entries across shards is exact to this share of their age."""
-FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
 
 type Weights = Mapping[Place, int]
 
@@ -51,19 +46,12 @@ class _Doubt:
 
 
 class Evictor:
-    def __init__(self, context: FeatureContext) -> None:
+    def __init__(self, context: FeatureContext, losses: LossReporter) -> None:
+        self._losses = losses
         self._meta, self._clock, self._survey = context.meta, context.clock, get_survey(context)
         self._outages: dict[GroupId, tuple[float, float]] = {}
         """The first and the last of a shard's failures in a row."""
         self._doubts: dict[Place, _Doubt] = {}
-        self._reaches: dict[str, Reach] = {}
-        """The buckets that gave way, the latest last."""
-        self._day, self._thinned_today = 0, set[str]()
-
-    def read_reach_lost(self) -> Reading:
-        now = self._clock.monotonic()
-        latest = list(self._reaches.items())[-ALERTS_MAX:]
-        return [(reach.get_lost(now), {"bucket": bucket}) for bucket, reach in latest]
 
     async def evict(
         self, weigh: Callable[[], Weights], excess: int, spared: Collection[BucketId], *, of_blocks: bool, is_full: bool
@@ -132,19 +120,6 @@ class Evictor:
                 await self._report(before, max(1, before.entries - (after.entries if after else 0)))
         return +lost
 
-    async def report_thinning(self, states: Iterable[tuple[GroupId, str, int]]) -> None:
-        """Reports the states that often rewritten keys have lost. It raises no alert: any status file causes that."""
-        if (day := self._clock.unix_ms() // DAY_MS) != self._day:
-            self._day, self._thinned_today = day, set()
-        for group, bucket, count in states:
-            if not self._meta.leads(group):  # every replica drops the same states
-                continue
-            THINNED.add(count, bucket=bucket)
-            if bucket not in self._thinned_today:
-                with suppress(DwError):  # the next drop tries again
-                    await report_eviction(self._meta, self._clock, bucket, "keys are rewritten often", is_routine=True)
-                    self._thinned_today.add(bucket)
-
     def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
         view, places = self._meta.view, defaultdict[BucketId, list[Place]](list)
         for place in weights:
@@ -168,18 +143,8 @@ class Evictor:
         return stamp_from_unix_ms(stamp_ms(oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
 
     async def _report(self, total: TrashTotal, entries: int) -> None:
-        bucket, now = total.bucket, self._clock.monotonic()
-        EVICTED.add(entries, bucket=bucket)
         age_seconds = max(0, self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000
-        period_seconds = trash_seconds(self._meta.view.topology(), bucket)
-        reach = self._reaches[bucket] = self._reaches.pop(bucket, Reach(now))
-        reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
-        if len(self._reaches) > FOLLOWED_MAX:
-            del self._reaches[next(iter(self._reaches))]
-        if now >= reach.report_at:
-            with suppress(DwError):  # the next drop tries again
-                await report_eviction(self._meta, self._clock, bucket, "a disk is short of space")
-                reach.report_at = now + HOUR_SECONDS
+        await self._losses.report(total.bucket, Loss.EVICTED, entries, age_seconds)
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + COMMAND_SECONDS

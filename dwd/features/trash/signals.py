@@ -22,7 +22,7 @@ REACH_LOST = gauge(
 )
 EVICTED = counter(
     "dwd.trash.evicted",
-    "Entries dropped from the trash early to free space",
+    "Entries that the trash dropped early, or never took, for lack of space",
     "{entry}",
     labels=("bucket",),
     needed_by=Audience.PLANNERS,
@@ -33,6 +33,12 @@ THINNED = counter(
     "{entry}",
     labels=("bucket",),
     needed_by=Audience.PLANNERS,
+)
+THINNING = gauge(
+    "dwd.trash.thinning",
+    "1 for each bucket whose often rewritten keys lost states from the trash in the last hour",
+    labels=("bucket",),
+    needed_by=Audience.ON_CALL,
 )
 EMPTIED = gauge(
     "dwd.trash.emptied",

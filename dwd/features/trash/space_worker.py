@@ -25,7 +25,9 @@ from dwd.features.trash.bundle_sweep import BundleSweep
 from dwd.features.trash.core.headroom import SPARE_BYTES_MIN, DiskSpace, Headroom
 from dwd.features.trash.disks import LocalDisks
 from dwd.features.trash.eviction import Evictor
+from dwd.features.trash.losses import LossReporter
 from dwd.features.trash.survey import Place, compute_reach_seconds, get_survey
+from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.disk.reclaiming import KIND, Reclaimable
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.records import Records
@@ -57,7 +59,9 @@ class TrashSpaceWorker:
 
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._clock, self._disks = context, context.clock, context.get(LocalDisks)
-        self._survey, self.evictor, self._sweep = get_survey(context), Evictor(context), BundleSweep(context)
+        self.losses = LossReporter(context.meta, context.clock)
+        self._survey, self.evictor = get_survey(context), Evictor(context, self.losses)
+        self._sweep = BundleSweep(context)
         self._reports = Records(KIND, Reclaimable, meta=context.meta, clock=context.clock)
         self._headrooms: defaultdict[int, Headroom] = defaultdict(Headroom)
         self._is_short = self._is_reclaiming = self._has_dead_bytes = False
@@ -73,6 +77,7 @@ class TrashSpaceWorker:
 
     async def work(self) -> Progress:
         """Measures the disks, and takes the next step for one that is short of space."""
+        await self.losses.report_from_shards(self._context.get(Databases).meter.pop_losses())
         await self._survey.refresh(remote_seconds=ROOMY_SECONDS if self._is_short else REMOTE_SECONDS)
         self._follow_blocks(await self.evictor.report_late_drops())
         devices = await self._measure_devices()
@@ -96,7 +101,6 @@ class TrashSpaceWorker:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)
         await self._publish_report(spaces, devices)
-        await self.evictor.report_thinning(self._context.get(Databases).meter.pop_thinned())
         is_tight = self._is_short or any(space.room < TIGHT_BYTES for space in spaces.values())
         pause = TIGHT_SECONDS if is_tight else ROOMY_SECONDS
         self.idle_seconds = pause + SECONDS_PER_BUCKET * len(self._survey.list_totals())
@@ -235,7 +239,8 @@ def build_workers(context: FeatureContext) -> tuple[TrashSpaceWorker]:
     for stop in (
         signals.SIZE.watch(lambda: if_leading(sum(total.size for total in totals()))),
         signals.REACH.watch(lambda: if_leading(compute_reach_seconds(totals(), context.clock.unix_ms()))),
-        signals.REACH_LOST.watch(worker.evictor.read_reach_lost),
+        signals.REACH_LOST.watch(lambda: worker.losses.read_lost(Loss.EVICTED, Loss.SKIPPED)),
+        signals.THINNING.watch(lambda: worker.losses.read_lost(Loss.THINNED)),
     ):
         context.stack.callback(stop)
     return (worker,)

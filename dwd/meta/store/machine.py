@@ -188,9 +188,9 @@ class SqliteMachine:
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
-            if (commands := self._open.shard) and (thinned := commands.shard.trash.thinned):
-                self._meter.add_thinned((self._group, bucket, count) for bucket, count in thinned.items())
-                thinned.clear()
+            if (commands := self._open.shard) and (losses := commands.shard.trash.losses):
+                self._meter.add_losses((self._group, bucket, loss, count) for (bucket, loss), count in losses.items())
+                losses.clear()
         self._batch.clear()
         self._applying = None
         self._record_changed_buckets(everything=has_new_schema)

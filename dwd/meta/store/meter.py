@@ -3,7 +3,7 @@
 Background scans are not counted. Commands without a key add bytes and CPU time, but no operation. Migration time is not
 counted, because it is temporary and would cause every migrated shard to split.
 
-It also counts the states that often rewritten keys lose from the trash, which only the applying process sees.
+It also counts the versions that the trash skips or thins, which only the applying process sees.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from dwd.meta.core.load_sketch import LOTS, LoadSketch, Traffic
 from dwd.meta.core.migrations.commands import MigrateRows
 from dwd.meta.core.shard.commands import KeyedCommand
 from dwd.meta.core.shard.queries import KeyedQuery, ListObjects, ListUploads, ListVersions
+from dwd.meta.core.shard.trash.state import Loss
 
 _KEYED = frozenset((*get_args(KeyedQuery), *get_args(KeyedCommand)))
 _LISTINGS = frozenset((ListObjects, ListVersions, ListUploads))
@@ -29,6 +30,9 @@ The counter wraps around at LOTS, and this increment is LOTS divided by the gold
 spread evenly over the range, so sampling never aligns with a periodic load.
 """
 
+type LossCount = tuple[GroupId, str, Loss, int]
+"""How many versions of a bucket the trash of a shard has lost in one way."""
+
 
 class Meter:
     """Thread-safe load counters. Each process has one instance."""
@@ -36,7 +40,7 @@ class Meter:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._traffic: defaultdict[GroupId, Traffic] = defaultdict(Traffic)
-        self._thinned = Counter[tuple[GroupId, str]]()
+        self._losses = Counter[tuple[GroupId, str, Loss]]()
         self._lot = 0
 
     def record_query(self, group: GroupId, query: object, seconds: float) -> None:
@@ -82,16 +86,15 @@ class Meter:
                 characters_max -= taken[group].reads.count_key_characters() + taken[group].writes.count_key_characters()
         return taken
 
-    def add_thinned(self, states: Iterable[tuple[GroupId, str, int]]) -> None:
-        """Counts the surplus states that were dropped from the trash, by shard and bucket."""
+    def add_losses(self, losses: Iterable[LossCount]) -> None:
         with self._lock:
-            for group, bucket, count in states:
-                self._thinned[group, bucket] += count
+            for group, bucket, loss, count in losses:
+                self._losses[group, bucket, loss] += count
 
-    def pop_thinned(self) -> list[tuple[GroupId, str, int]]:
+    def pop_losses(self) -> list[LossCount]:
         with self._lock:
-            taken, self._thinned = self._thinned, Counter()
-        return [(group, bucket, count) for (group, bucket), count in taken.items() if count]
+            taken, self._losses = self._losses, Counter()
+        return [(group, bucket, loss, count) for (group, bucket, loss), count in taken.items() if count]
 
     def has_more(self) -> bool:
         return bool(self._traffic)

@@ -22,6 +22,7 @@ from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import AtRest
 from dwd.meta.core.shard.bundles.members import is_member_name
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.events import record
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
@@ -95,7 +96,9 @@ class DeletedBuckets:
         ((owner, _),) = Counter(bucket.owner for bucket in deleted).most_common(1)
         own = sorted((bucket for bucket in deleted if bucket.owner == owner), key=lambda bucket: bucket.deleted)
         for bucket in own[: math.ceil(FORGOTTEN_SHARE * len(own))]:
-            await report_eviction(self._meta, self._clock, bucket.name, "its owner has deleted too many buckets")
+            await record_loss(
+                self._meta, self._clock, bucket.name, Loss.EVICTED, "its owner has deleted too many buckets"
+            )
             await self.forget(bucket)
 
 
@@ -126,20 +129,15 @@ def find_owner(view: ControlView, name: str, created: int) -> str:
     return deleted.owner if (deleted := find_record(view, name, created)) else ""
 
 
-async def report_eviction(
-    meta: MetaClient, clock: Clock, bucket: str, reason: str, *, is_routine: bool = False
-) -> None:
-    """Records in the cluster's history, once a day, that a bucket's trash lost entries early.
-
-    A routine loss is no warning, and does not use up the day's warning.
-    """
-    name = "trash_thinned" if is_routine else "trash_evicted"
+async def record_loss(meta: MetaClient, clock: Clock, bucket: str, loss: Loss, reason: str) -> None:
+    """Records in the cluster's history, once a day for each kind of loss, that a bucket's trash lacks entries."""
+    what = "did not keep deleted objects" if loss is Loss.SKIPPED else "dropped entries early"
     event = RecordEvent(
-        kind=f"bucket.{name}",
-        text=f"the trash of bucket {bucket} dropped entries early, because {reason}",
+        kind=f"bucket.{loss}",
+        text=f"the trash of bucket {bucket} {what}, because {reason}",
         about=(subjects.bucket(bucket),),
-        severity=Severity.INFO if is_routine else Severity.WARNING,
-        key=f"{name}.{clock.unix_ms() // DAY_MS}.{bucket}",
+        severity=Severity.INFO if loss is Loss.THINNED else Severity.WARNING,
+        key=f"{loss}.{clock.unix_ms() // DAY_MS}.{bucket}",
     )
     await record(meta, event, deadline=clock.monotonic() + CALL_SECONDS)
 

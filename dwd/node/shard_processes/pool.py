@@ -83,7 +83,7 @@ class _Child(ChildProcess):
         while has_more:
             report = await invoke(self.line, Reporter.report)
             self._meter.merge(report.traffic)
-            self._meter.add_thinned(report.thinned)
+            self._meter.add_losses(report.losses)
             add_child_lines(report.log, "shard", self.pid)
             self.leaving, has_more = report.leaving, report.has_more
 

@@ -22,7 +22,7 @@ from dwd.base.ids import GroupId
 from dwd.base.json_form import from_json
 from dwd.meta.core.load_sketch import Traffic
 from dwd.meta.store.machine_server import MachineServer
-from dwd.meta.store.meter import Meter
+from dwd.meta.store.meter import LossCount, Meter
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.node.interpreter import GC_THRESHOLDS, ProcessOptions, prepare_process
 from dwd.node.processes.calls import IpcCall, Verb, log_if_bug, serve_ipc_calls
@@ -55,7 +55,7 @@ class ShardReport:
     """A heartbeat reply, with each shard's write traffic since the last one. `leaving` is true after SIGTERM."""
 
     traffic: dict[GroupId, Traffic]
-    thinned: list[tuple[GroupId, str, int]]
+    losses: list[LossCount]
     log: NewLines
     has_more: bool
     leaving: bool
@@ -70,10 +70,10 @@ class Reporter:
 
     async def report(self) -> ShardReport:
         exit_if_out_of_memory()
-        traffic, thinned = self._meter.pop_counters(KEY_CHARACTERS_MAX), self._meter.pop_thinned()
+        traffic, losses = self._meter.pop_counters(KEY_CHARACTERS_MAX), self._meter.pop_losses()
         return ShardReport(
             traffic=traffic,
-            thinned=thinned,
+            losses=losses,
             log=drain_new_lines(),
             has_more=self._meter.has_more(),
             leaving=self.leaving,

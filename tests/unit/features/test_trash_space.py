@@ -7,6 +7,7 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import ExitStack
 from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -25,7 +26,7 @@ from dwd.base.units import DAY_MS, GIB, KIB, MIB
 from dwd.base.versions import Versioning
 from dwd.blocks.store import ErasureBlockStore
 from dwd.cluster.decommission.rpc.node_reports import decode_spaces
-from dwd.features.trash import bundle_sweep, doctor, emptied_worker, eviction, space_worker
+from dwd.features.trash import bundle_sweep, doctor, emptied_worker, losses, space_worker
 from dwd.features.trash.api import add_trash
 from dwd.features.trash.core.emptying import Emptying, ObjectCount, add_occasion
 from dwd.features.trash.core.headroom import DiskSpace, Headroom
@@ -37,10 +38,13 @@ from dwd.meta.core.control.records import table
 from dwd.meta.core.shard.commands import AckGc
 from dwd.meta.core.shard.queries import GcPage
 from dwd.meta.core.shard.trash.commands import END_OF_TIME, DropTrash, ListTrash, TrashTotal
+from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.disk import reclaiming
+from dwd.meta.disk.shortages import DiskShortage
 from dwd.meta.store.databases import Databases
 from dwd.meta.trash import buckets
 from dwd.meta.trash.client import Trash
+from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.core.headers import ObjectHeaders
 from dwd.objects.values import CopySource
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -163,9 +167,16 @@ async def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
             yield Site(node, stack)
 
 
-async def test_thinned_states_are_reported_by_bucket_without_an_alert(alerts: Bench, site: Site, monkeypatch) -> None:
-    monkeypatch.setattr("dwd.features.trash.eviction.THINNED", counter := Mock())
+def watch_counter(monkeypatch: pytest.MonkeyPatch, loss: Loss) -> Mock:
+    monkeypatch.setitem(losses._KINDS, loss, losses._KINDS[loss]._replace(counter=(counter := Mock())))
+    return counter
+
+
+@proves("TrashThinned")
+async def test_thinned_states_are_reported_by_bucket_without_a_warning(alerts: Bench, site: Site, monkeypatch) -> None:
+    counter = watch_counter(monkeypatch, Loss.THINNED)
     worker, rewrites = await site.start(), 50
+    await alerts.is_quiet("TrashThinned")
     for _ in range(rewrites + 1):
         await site.put(0)
         await settle(worker)
@@ -174,6 +185,37 @@ async def test_thinned_states_are_reported_by_bucket_without_an_alert(alerts: Be
     (event,) = site.node.meta.view.events(ListEvents(kinds=("bucket.trash_thinned", "bucket.trash_evicted"))).events
     assert (event.kind, event.severity.name, "bucket aaa" in event.text) == ("bucket.trash_thinned", "INFO", True)
     await alerts.is_quiet("TrashShrinking")
+    assert dict((await alerts.fires("TrashThinned")).labels) == {"bucket": "aaa"}
+    site.seconds_ahead = 3_600
+    await alerts.resolves("TrashThinned")
+
+
+async def test_deletions_on_a_full_metadata_disk_are_reported_by_bucket(alerts: Bench, site: Site, monkeypatch) -> None:
+    meta, counter = site.node.meta, watch_counter(monkeypatch, Loss.SKIPPED)
+    await meta.control(SetSetting(name=TRASH_PERIOD.key(bucket="zzz"), value="off"), deadline=soon())
+    await meta.refresh_view(deadline=soon())
+    for bucket, key in product(BUCKETS, range(3)):
+        await site.put(key, bucket=bucket)
+    worker, shortage = await site.start(), DiskShortage(is_full=True, full_shards=tuple(meta.shards()))
+    monkeypatch.setattr(meta.disk_shortages, "by_node", lambda: {NodeId(1): shortage})
+    for bucket, key in product(BUCKETS, range(4)):
+        await site.delete(key, bucket)
+    await settle(worker)
+    assert not await site.list_trash()
+    counter.add.assert_called_once_with(3, bucket="aaa")
+    (event,) = meta.view.events(ListEvents(kinds=("bucket.trash_skipped",))).events
+    assert (event.about, event.severity.name) == ((subjects.bucket("aaa"),), "WARNING")
+    assert dict((await alerts.fires("TrashShrinking")).labels) == {"bucket": "aaa"}
+
+
+async def test_deletions_before_the_trash_was_turned_on_are_not_reported(site: Site) -> None:
+    meta, worker = site.node.meta, await site.start()
+    for period in ("off", "7d"):
+        await meta.control(SetSetting(name="trash.period", value=period), deadline=soon())
+        await meta.refresh_view(deadline=soon())
+        await site.churn("aaa", 1)
+    await settle(worker)
+    assert not meta.view.events(ListEvents(kinds=("bucket.trash_skipped",))).events
 
 
 @proves("TrashShrinking")
@@ -264,12 +306,12 @@ async def test_drop_that_commits_without_an_answer_is_reported_and_awaited(
         raise OutcomeUnknown("test.lost", "the answer got lost")
 
     monkeypatch.setattr(meta, "shard", lose_answer)
-    monkeypatch.setattr(eviction, "EVICTED", Mock())
+    counter = watch_counter(monkeypatch, Loss.EVICTED)
     site.free = 1
     for site.seconds_ahead in (0, 11, 22):
         await settle(worker)
     assert await site.list_trash() == list(range(1, 40))
-    eviction.EVICTED.add.assert_called_once_with(1, bucket="aaa")
+    counter.add.assert_called_once_with(1, bucket="aaa")
 
 
 async def test_full_disk_tries_entries_that_weigh_nothing(site: Site) -> None:

@@ -25,7 +25,7 @@ _BY_SUBJECT = {
     "advisories": "found cleared",
     "alert": "firing acknowledged resolved silence silence.added silence.ended rule escalation dead_letter outbox",
     "autopilot": "decided refused",
-    "bucket": "created changed deleted transition_incomplete trash_evicted trash_thinned",
+    "bucket": "created changed deleted transition_incomplete trash_evicted trash_skipped trash_thinned",
     "channel": "set removed",
     "class": "changed disposed",
     "cluster": "created recovered",

@@ -21,7 +21,7 @@ class Reach:
         self._peaks = {at: peak for at, peak in self._peaks.items() if at > first_hour} or {hour: 1.0}
         self._peaks[hour] = max(reach, self._peaks.get(hour, reach))
         usual = max(self._peaks.values())
-        self._lost, self._dropped_at = 1 - reach / usual if usual else 0.0, now
+        self._lost, self._dropped_at = 1 - reach / usual if usual else 1.0, now
 
     def get_lost(self, now: float) -> float:
         """Returns the share of its recent reach that the trash lost, if it gave way within the last hour."""

@@ -15,6 +15,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.trash import schema, thinning
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, DropTrash
 from dwd.meta.core.shard.trash.read import read_key_range
+from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.core.tx import At
 
 READ_AT_ONCE = 32
@@ -80,7 +81,7 @@ def thin_crowded_keys(shard: Shard, at: At) -> None:
         rows = shard.tx.rows(_STATES, (bucket, key, shard.trash.created))
         states = sorted(map(_Entry._make, rows), key=attrgetter("removed", "stamp"))
         surplus = thinning.choose_surplus([(state.removed, (state.user, state.access_key)) for state in states])
-        shard.trash.thinned[bucket] += len(surplus)
+        shard.trash.losses[bucket, Loss.THINNED] += len(surplus)
         for index in surplus:
             _drop_entry(shard, states[index], at)
             if index + 1 not in surplus and schema.records_thinning(shard.tx):

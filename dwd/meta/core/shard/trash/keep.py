@@ -15,9 +15,11 @@ from dwd.base.writers import LIFECYCLE_RULE, Writer, read_writer
 from dwd.meta.core.shard import blocks, drain, extents
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen, DeleteVersion, DeleteVersions, ExpireVersions
+from dwd.meta.core.shard.replication.commands import DropCopies
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.trash import schema, thinning
 from dwd.meta.core.shard.trash.commands import Cause
+from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.core.tx import At, has_version
 
 ROW_BYTES = 256
@@ -54,6 +56,8 @@ def keep_version(
         return False
     if not trash.created:
         trash.record_gap(bucket, at.stamp)
+        if not isinstance(trash.command, DropCopies):  # other regions keep those
+            trash.losses[bucket, Loss.SKIPPED] += 1
         return False
     name = (bucket, key, trash.created)
     row = tx.row(_OF_VERSIONS, (*name, stamp)) if stamp else tx.row(_OF_OBJECTS, name)

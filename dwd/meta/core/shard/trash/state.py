@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from enum import StrEnum
 
 from dwd.meta.core.shard.trash import schema
 from dwd.meta.core.tx import Tx
@@ -10,6 +11,15 @@ from dwd.meta.core.tx import Tx
 ADD_TOTALS = """UPDATE SET entries = entries + excluded.entries, size = size + excluded.size,
     block_bytes = block_bytes + excluded.block_bytes, meta_bytes = meta_bytes + excluded.meta_bytes"""
 EXTEND_GAP = "UPDATE SET through = max(through, excluded.through)"
+
+
+class Loss(StrEnum):
+    """Why the trash lacks a version before its time. The value names the bucket's event."""
+
+    EVICTED = "trash_evicted"
+    SKIPPED = "trash_skipped"
+    """The version never entered it."""
+    THINNED = "trash_thinned"
 
 
 class TrashState:
@@ -21,8 +31,8 @@ class TrashState:
         """The creation timestamp of the command's bucket, or 0 if the bucket keeps no trash."""
         self.crowded: list[tuple[str, bytes]] = []
         """The keys whose surplus states are dropped when the command ends."""
-        self.thinned = Counter[str]()
-        """The surplus states that each bucket has lost. They are not stored, but taken after each batch."""
+        self.losses = Counter[tuple[str, Loss]]()
+        """The versions of each bucket that were skipped or thinned. They are not stored, but taken after each batch."""
         self._totals: dict[tuple[str, int], tuple[int, int, int, int]] = {}
         self._gaps: dict[str, int] = {}
 

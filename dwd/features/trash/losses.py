@@ -1,0 +1,78 @@
+"""Reports, by bucket, whatever the trash loses before its time: with a counter, an event and the gauge of an alert."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from dwd.base.clock import Clock
+from dwd.base.errors import DwError
+from dwd.base.units import HOUR_SECONDS
+from dwd.features.trash import signals
+from dwd.features.trash.core.reach import Reach
+from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.trash.state import Loss
+from dwd.meta.store.meter import LossCount
+from dwd.meta.trash.buckets import record_loss
+from dwd.meta.trash.settings import trash_seconds
+from dwd.runtime.observability.metrics import Counter, Reading
+
+FOLLOWED_MAX, ALERTS_MAX = 1_000, 50
+SHORTAGE_SECONDS = 60.0
+"""How long after a shortage of metadata space the shards may still report what it has cost."""
+
+
+class _Kind(NamedTuple):
+    counter: Counter
+    reason: str
+
+
+_KINDS = {
+    Loss.EVICTED: _Kind(signals.EVICTED, "a disk is short of space"),
+    Loss.SKIPPED: _Kind(signals.EVICTED, "a metadata disk is full"),
+    Loss.THINNED: _Kind(signals.THINNED, "keys are rewritten often"),
+}
+
+
+class LossReporter:
+    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+        self._meta, self._clock = meta, clock
+        self._reaches = {loss: dict[str, Reach]() for loss in Loss}
+        """The buckets with each kind of loss, the latest last."""
+        self._short_at = -math.inf
+
+    def read_lost(self, *losses: Loss) -> Reading:
+        """Returns the share of its reach that each bucket has recently lost in one of these ways."""
+        now, shares = self._clock.monotonic(), dict[str, float]()
+        for loss in losses:
+            for bucket, reach in list(self._reaches[loss].items())[-ALERTS_MAX:]:
+                shares[bucket] = max(reach.get_lost(now), shares.get(bucket, 0.0))
+        return [(share, {"bucket": bucket}) for bucket, share in shares.items()]
+
+    async def report_from_shards(self, counts: Iterable[LossCount]) -> None:
+        """Reports what the shards that this node leads have counted. Every replica counts the same."""
+        meta, now = self._meta, self._clock.monotonic()
+        if meta.disk_shortages.by_node():
+            self._short_at = now
+        was_short = now < self._short_at + SHORTAGE_SECONDS
+        for group, bucket, loss, count in counts:
+            # A shard also skips the versions of a bucket whose trash is off, and cannot tell the two apart.
+            is_intended = loss is Loss.SKIPPED and not (was_short and trash_seconds(meta.view.topology(), bucket))
+            if meta.leads(group) and not is_intended:
+                await self.report(bucket, loss, count)
+
+    async def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0) -> None:
+        """Reports entries, of which the oldest was removed `age_seconds` ago."""
+        kind, reaches, now = _KINDS[loss], self._reaches[loss], self._clock.monotonic()
+        kind.counter.add(entries, bucket=bucket)
+        period_seconds = trash_seconds(self._meta.view.topology(), bucket)
+        reach = reaches[bucket] = reaches.pop(bucket, Reach(now))
+        reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
+        if len(reaches) > FOLLOWED_MAX:
+            del reaches[next(iter(reaches))]
+        if now >= reach.report_at:
+            with suppress(DwError):  # the next loss tries again
+                await record_loss(self._meta, self._clock, bucket, loss, kind.reason)
+                reach.report_at = now + HOUR_SECONDS
