@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from dwd.base.ids import stamp_ms
 from dwd.base.units import DAY_MS, MIB
-from dwd.raft.core.types import Entry
+from dwd.raft.core.types import Entry, EntryKind
 from dwd.raft.log.bounds import LogSegments
 from dwd.raft.log.index import GroupIndex
 from dwd.runtime.journal.appender import Appender
@@ -47,23 +47,28 @@ class LogSpace:
         self._sizes = dict(sizes)
         self._begun_ms: dict[int, int] = {}
         self._newest_ms = 0
+        """The log's time, which is that of its newest entry. Unlike the time of a lagging group, it never goes back."""
+        self._open_segment = max(sizes, default=0)
         self._free_bytes: int | None = None
         self.reserved_bytes = math.inf
 
     def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
-        """Derives the segments' ages from the timestamps of one group's recovered entries."""
+        """Dates each segment by its oldest recovered command. Other entries may repeat a quiet group's old time."""
         first = index.first
         for segment in sorted(self._sizes):
             if (last := index.find_last_index_in(segment)) >= first:
-                self.record_entry_time(segment, entries[first - index.first])
-                self.record_entry_time(segment, entries[last - index.first])
-                first = last + 1
+                held = entries[first - index.first : last + 1 - index.first]
+                if oldest := next((entry for entry in held if entry.kind is EntryKind.COMMAND), None):
+                    begun_ms = stamp_ms(oldest.stamp)
+                    self._begun_ms[segment] = min(begun_ms, self._begun_ms.get(segment, begun_ms))
+                self._newest_ms, first = max(stamp_ms(held[-1].stamp), self._newest_ms), last + 1
 
-    def record_entry_time(self, segment: int, entry: Entry) -> None:
-        """Dates the segment by its oldest entry, and advances the log's time to the newest."""
-        if unix_ms := stamp_ms(entry.stamp):
-            self._begun_ms[segment] = min(unix_ms, self._begun_ms.get(segment, unix_ms))
-            self._newest_ms = max(unix_ms, self._newest_ms)
+    def advance_time(self, entry: Entry) -> None:
+        """Advances the log's time to that of an entry that is about to be written, and ends a segment that is old."""
+        if (unix_ms := stamp_ms(entry.stamp)) > self._newest_ms:
+            self._newest_ms = unix_ms
+            if self._begun_ms.get(self._open_segment, unix_ms) < unix_ms - OPEN_MS:
+                self._appender.seal(self._open_segment)
 
     def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
@@ -81,10 +86,13 @@ class LogSpace:
         return total <= FREE_SHARE_MAX * room or (is_retry and total <= SPARE_SHARE_MAX * (room - self.reserved_bytes))
 
     def record_written(self, last: Position) -> None:
-        """Updates a segment's size after a durable write whose final frame is at `last`. Seals a full or old one."""
+        """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""
         end, size = last.offset + last.length, self._policy.allocate_bytes
         self._sizes[last.segment] = max(end, self._sizes.get(last.segment, size))
-        if end >= size or self._begun_ms.get(last.segment, math.inf) < self._newest_ms - OPEN_MS:
+        self._open_segment = last.segment
+        if self._newest_ms:
+            self._begun_ms.setdefault(last.segment, self._newest_ms)
+        if end >= size:
             self._appender.seal(last.segment)
 
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:

@@ -269,12 +269,13 @@ class RaftLog:
                 return
             for write, sizes, index, position in zip(part.writes, part.sizes, indexes, positions, strict=True):
                 _index_write(index, write, sizes, position)
-                if write.entries:
-                    self._space.record_entry_time(position.segment, write.entries[-1])
             self._space.record_written(positions[-1])
             self._track_segment(positions[-1].segment)
             self._recent.mark_durable(ticket)
 
+        for write in part.writes:
+            if write.entries:
+                self._space.advance_time(write.entries[-1])
         future = self._writer.submit(part.frames, note=LogNote(changes=part.writes), done=on_written)
         for write, index in zip(part.writes, indexes, strict=True):
             self._record_submitted(write, index, ticket)

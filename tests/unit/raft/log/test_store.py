@@ -11,7 +11,7 @@ import pytest
 from dwd.base.errors import DwError, InvariantViolation, NoSpace, NotFound, StorageFailed
 from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term, stamp_from_unix_ms
 from dwd.base.units import KIB, MIB
-from dwd.raft.core.types import HardState
+from dwd.raft.core.types import EntryKind, HardState
 from dwd.raft.log.records import FRAME_ENTRIES_BYTES, decode_write, encode_write, split_write
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite
@@ -297,15 +297,39 @@ async def test_quiet_group_must_compact_when_its_segment_is_two_days_old() -> No
     await log.close()
 
 
-async def test_quiet_log_ends_an_old_segment_although_it_is_not_full() -> None:
+def small_write_at(hour: int, group: int, index: int, kind: EntryKind = EntryKind.COMMAND) -> LogWrite:
+    write = entries(group, index, 1, size=10)
+    return replace(write, entries=(replace(write.entries[0], kind=kind, stamp=stamp_from_unix_ms(hour * 3_600_000)),))
+
+
+async def test_quiet_log_ends_an_old_segment_before_it_writes_a_new_entry() -> None:
+    log = await Bench().open()
+    for index, hour in enumerate((100, 101, 149), start=1):
+        assert not log.pinning()
+        await log.write([small_write_at(hour, 1, index)])
+    assert (log.pinning(), log.last_pinned(1)) == ((1,), 2)  # a lagging follower can still get the new entry
+    await log.close()
+
+
+async def test_entries_that_lag_behind_another_groups_time_share_a_segment() -> None:
+    """A follower may be catching up, or a wrong clock may have stamped the other group's entry."""
+    log = await Bench().open()
+    await log.write([small_write_at(1000, BUSY, 1)])
+    for index in range(1, 10):
+        await log.write([small_write_at(100, 1, index)])
+    assert (len(log._segments), log.pinning()) == (1, ())
+    await log.close()
+
+
+async def test_election_in_a_long_quiet_group_does_not_age_the_log_at_a_restart() -> None:
     bench = Bench()
     log = await bench.open()
-    for index, hour in enumerate((100, 101, 149, 149), start=1):
-        assert not log.pinning()
-        write = entries(1, index, 1, size=10)
-        stamp = stamp_from_unix_ms(hour * 3_600_000)
-        await log.write([replace(write, entries=(replace(write.entries[0], stamp=stamp),))])
-    assert (log.pinning(), log.last_pinned(1)) == ((1,), 3)
+    await log.write([small_write_at(1000, BUSY, 1), small_write_at(100, 1, 1, EntryKind.NOOP)])
+    await log.close()
+    log = await bench.open()
+    for index in (2, 3):
+        await log.write([small_write_at(1001, BUSY, index)])
+    assert not log.pinning()
     await log.close()
 
 
