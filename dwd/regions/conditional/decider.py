@@ -27,7 +27,7 @@ from dwd.meta.core.shard.replication.entries import make_not_replicated_error
 from dwd.meta.core.shard.replication.queries import GetKeyState, KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import HERE, Reservation, Slot
 from dwd.objects.context import Context, propose
-from dwd.regions.conditional.core.key_states import find_missing, is_spent
+from dwd.regions.conditional.core.key_states import find_missing, is_spent, predict_newest
 from dwd.regions.conditional.core.role import find_decider
 from dwd.regions.conditional.handover import Handover
 from dwd.regions.conditional.messages import AskHolder, AskToReserve, KeyReport, ReservationAnswer
@@ -80,11 +80,10 @@ class Decider:
                 await self._end_reservation(row, query, rival, deadline)
                 settled, state = rival.dot, await read_key_state(self._meta, query, deadline=deadline)
             rival = None
-        is_wanted = await self._is_wanted(request, state, deadline)
+        base, is_wanted = predict_newest(request.state, state), await self._is_wanted(request, state, deadline)
         report = await self._build_report(asking, query, request.state, state)
         if rival is not None or not is_wanted:
             return ReservationAnswer(report=report, rival=rival)
-        base = max([request.state.newest, *(entry.register.newest for entry in find_missing(request.state, state))])
 
         def build_command(current: BucketRow) -> ReserveKey:
             return ReserveKey(
@@ -136,7 +135,7 @@ class Decider:
 
     async def _is_wanted(self, request: AskToReserve, state: KeyStateAnswer, deadline: float) -> bool:
         """Predicts whether the condition holds once the caller has `state`. The caller's shard has the last word."""
-        if state.newest <= request.state.newest:
+        if predict_newest(request.state, state) == request.state.newest:
             return request.holds
         return await check_condition(self._meta, request.query, request.condition, deadline=deadline)
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 
 from dwd.base.crdt.clock import region_of
 from dwd.base.crdt.register import Register
+from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.shard.replication.queries import KeyStateAnswer
 from dwd.meta.core.shard.replication.rows import SharedEntry
@@ -24,6 +25,11 @@ def find_missing(own: KeyStateAnswer, other: KeyStateAnswer) -> tuple[SharedEntr
         return name == NULL_VERSION or (own.floor <= name and (not own.next_floor or name < own.next_floor))
 
     return tuple(filter(is_missing, other.entries))
+
+
+def predict_newest(own: KeyStateAnswer, other: KeyStateAnswer) -> Stamp:
+    """Returns the time of the newest change that `own` has once it has fetched what it lacks of `other`."""
+    return max([own.newest, *(entry.register.newest for entry in find_missing(own, other))])
 
 
 def is_spent(reserved: Register, known: Iterable[SharedEntry], versioning: Versioning) -> bool:

@@ -439,3 +439,17 @@ async def test_write_sees_the_older_version_that_a_missing_deletion_uncovers(wor
     assert await outcome(us.put("k", b"us", precondition=ABSENT)) == "objects.precondition_failed"
     await eu.objects.delete_version(USER, BUCKET, "k", newer.version, deadline=soon())
     assert await outcome(us.put("k", b"us", precondition=Precondition(if_match=(older.etag,)))) == "ok"
+
+
+@pytest.mark.parametrize("versioning", [Versioning.OFF, Versioning.ENABLED])
+async def test_later_edit_of_a_replaced_version_does_not_hold_up_a_write(world: World, versioning: Versioning) -> None:
+    eu, us, _ = world.sites
+    await use_versioning(world, versioning)
+    await eu.put("k", b"replaced")
+    await world.converge()
+    hold_objects(world, "eu", "us")
+    written = await us.put("k", b"current")
+    await eu.objects.describe(USER, BUCKET, "k", lambda headers: replace(headers, tags={"a": "b"}), deadline=soon())
+    world.wires.carried.clear()
+    assert await outcome(us.put("k", b"next", precondition=Precondition(if_match=(written.etag,)))) == "ok"
+    assert list_requests(world) == [AskToReserve]
