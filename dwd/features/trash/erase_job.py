@@ -25,6 +25,7 @@ from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.store import ErasureBlockStore
 from dwd.features.context import FeatureContext
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
@@ -36,7 +37,9 @@ from dwd.raft.log.space import KEPT_MS
 from dwd.runtime.worker import Progress
 
 KIND = "trash.erase"
-DUE_MS = 7 * DAY_MS
+DUE_DAYS = 7
+RETRY_MS = DAY_MS
+"""The pause after a job that failed or was cancelled."""
 BUCKETS_MAX = 200
 """The most buckets that one job covers. The next job takes the others."""
 
@@ -98,12 +101,14 @@ class EraseKind:
 
     async def _collect_blocks(self, job: RunningJob, listing: Listing, buckets: list[str]) -> None:
         deleted = [bucket for bucket in buckets if list_records(self.meta.view, bucket)]
-        await PurgeRecords(self.meta, self.clock).add(deleted, job)  # their bundles go with their last entry
+        records = PurgeRecords(self.meta, self.clock)
+        await records.add(deleted, job)  # their bundles go with their last entry
         shards = None
         while shards != (current := erasure.shards_of(listing, buckets)):  # a split may have moved a bundle
             shards = current
             await erasure.wait_for_block_release(job, listing, buckets)
-            await erasure.rewrite_bundles(job, listing, self.rewriter, buckets, spares_deleted_buckets=True)
+            with_lost = await erasure.rewrite_bundles(job, listing, self.rewriter, buckets, may_skip=True)
+            await records.add(with_lost, job)
             await erasure.wait_for_collector(job, listing, buckets)
             await self.meta.refresh_view(deadline=listing.soon())
         await erasure.wait_for_repairs(job)
@@ -123,7 +128,7 @@ class EraseKind:
 
 
 class EraseStarter:
-    """Starts the job on the control group's leader, once a purge is DUE_MS old."""
+    """Starts the job on the control group's leader, DUE_DAYS after the day of a purge."""
 
     name = "trash.erase"
     idle_seconds = 3600.0
@@ -132,10 +137,16 @@ class EraseStarter:
         self._meta, self._clock, self._jobs = meta, clock, jobs
 
     async def work(self) -> Progress:
-        due_ms, records = self._clock.unix_ms() - DUE_MS, PurgeRecords(self._meta, self._clock)
-        if self._meta.leads(CONTROL_GROUP) and any([kept.value.unix_ms <= due_ms async for kept in records.each()]):
+        if self._meta.leads(CONTROL_GROUP) and await self._is_due():
             await self._jobs.start(KIND, {}, asked_by=self.name, deadline=self._clock.monotonic() + CALL_SECONDS)
         return Progress.IDLE
+
+    async def _is_due(self) -> bool:
+        now_ms, records = self._clock.unix_ms(), PurgeRecords(self._meta, self._clock)
+        if all([now_ms // DAY_MS < kept.value.unix_ms // DAY_MS + DUE_DAYS async for kept in records.each()]):
+            return False
+        last = await self._jobs.page(over=True, kind=KIND, limit=1, deadline=self._clock.monotonic() + CALL_SECONDS)
+        return all(row.state is JobState.DONE or stamp_ms(row.updated) + RETRY_MS <= now_ms for row in last.jobs)
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:

@@ -71,8 +71,8 @@ def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -
         empties_wal = urgent or has_excess or checkpointer.is_wal_large()
         if machine.mirrors or (empties_wal and not checkpointer.run(truncate=True)):
             return VacuumResult(reusable_bytes=free, is_postponed=True)
-        if not has_excess:
-            return VacuumResult(reusable_bytes=free)
+        if not has_excess:  # a reader may have kept the WAL, with the old pages of purged objects
+            return VacuumResult(reusable_bytes=free, is_postponed=checkpointer.is_wal_large())
         if connection.pragma("auto_vacuum"):
             pages = min(PAGES_A_STEP, 1 + SEARCHED_PAGES_A_STEP * PAGE_BYTES // free)
             _release_pages(connection, checkpointer, pages)

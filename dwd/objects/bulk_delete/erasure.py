@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from dataclasses import replace
 
-from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, NotFound, StorageFailed
+from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, NotFound, StorageFailed
 from dwd.base.ids import BlockId, DeviceId, GroupId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
 from dwd.base.units import counted
@@ -21,6 +21,7 @@ from dwd.blocks.devices.purges import CLOCK_MARGIN_MS, Purging
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.reader import KNOWN_LOST
 from dwd.meta.core.shard.bundles.commands import FindNames, NextDueBundle
 from dwd.meta.core.shard.commands import HoldFence
 from dwd.meta.core.shard.queries import (
@@ -91,10 +92,13 @@ async def rewrite_bundles(
     rewriter: BundleRewriter,
     owners: Sequence[str],
     *,
-    spares_deleted_buckets: bool = False,
-) -> None:
-    """Rewrites each bundle of these buckets that contains deleted data. Raises Busy, and read and write errors."""
-    meta = listing.meta
+    may_skip: bool = False,
+) -> set[str]:
+    """Rewrites each bundle of these buckets that contains deleted data. Raises Busy, and read and write errors.
+
+    With `may_skip`, it leaves out lost bundles and those of deleted buckets. Returns the owners of the lost ones.
+    """
+    meta, with_lost = listing.meta, set[str]()
     newest = stamp_from_unix_ms(listing.clock.unix_ms() + CLOCK_MARGIN_MS)  # later ones were made without them
     for owner in owners:
         for group in meta.holders(owner):
@@ -104,7 +108,7 @@ async def rewrite_bundles(
                 bundle = (await meta.read_group(group, query, deadline=listing.soon())).bundle
                 if bundle is None or int.from_bytes(bundle.name[:8]) > newest:
                     break
-                if spares_deleted_buckets and is_block_of_deleted_bucket(meta.view, owner, bundle.name):
+                if may_skip and is_block_of_deleted_bucket(meta.view, owner, bundle.name):
                     after = bundle.name
                     continue
                 if last is not None and last.name < bundle.name:
@@ -112,8 +116,15 @@ async def rewrite_bundles(
                 last, tries = bundle, tries + 1 if bundle == last else 0
                 if tries >= TRIES_MAX:
                     raise Busy("disposal.bundle_stays", f"shard {group} rejected the rewrite of a bundle")
-                await rewriter.rewrite(group, bucket, bundle)
+                try:
+                    await rewriter.rewrite(group, bucket, bundle)
+                except DwError as error:
+                    if not (may_skip and (isinstance(error, Corrupt) or error.fields.get(KNOWN_LOST))):
+                        raise
+                    with_lost.add(owner)
+                    after, last = bundle.name, None
                 await job.report()
+    return with_lost
 
 
 async def wait_for_block_release(job: RunningJob, listing: Listing, owners: Sequence[str]) -> None:
