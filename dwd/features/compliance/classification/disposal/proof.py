@@ -119,14 +119,12 @@ def describe_remaining(
     yield from describe_left_copies(left_out)
     if inventory.inline:
         yield (
-            f"The data of {counted(inventory.inline, 'small version')} was stored in the metadata. The "
-            "metadata log and free pages, and any copy of them on the devices, may contain it until they are reused, "
-            "which has no fixed date."
+            f"The data of {counted(inventory.inline, 'small version')} was stored in the metadata. Each node's log and "
+            "database files may contain it until the first change that the node records after 2 days, and a copy of "
+            "the metadata on the devices for up to 8 days. Free pages keep it until they are reused only if the "
+            "metadata disk was full, or a release before 2.0 wrote them."
         )
-    yield (
-        "Keys, tags and headers are not erased from the metadata log, free metadata pages or audit records, "
-        "nor from any metadata copy on the devices."
-    )
+    yield "The job does not erase keys, tags or headers from audit records, the metadata log or any metadata copy."
     yield (
         "The space is freed but not overwritten, so this is not media sanitization. Of "
         f"{counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."

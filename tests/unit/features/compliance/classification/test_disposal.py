@@ -17,6 +17,7 @@ from dwd.base.errors import Conflict, DeadlineExceeded, StorageFailed
 from dwd.base.formats.signed_reports import extract_signature
 from dwd.base.ids import BlockId, DeviceId, JobId, Stamp, job_name
 from dwd.base.json_form import from_json
+from dwd.base.units import DAY_MS
 from dwd.base.versions import Versioning
 from dwd.blocks.healing.bundle_worker import BundleRewriter
 from dwd.blocks.placement.topology import DeviceHealth
@@ -26,7 +27,9 @@ from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
 from dwd.meta.trash.client import Trash
+from dwd.node.metadata_copy.writer import OVERDUE_AGE_MS
 from dwd.objects.values import CopySource
+from dwd.raft.log.space import KEPT_MS
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_group import CLUSTER
@@ -181,7 +184,9 @@ async def test_certificate_is_not_complete_when_bytes_stood_in_the_metadata(node
     await put(node, "a", b"small")
     said = await Disposing(node).run()
     assert not said.complete
-    assert "1 small version was stored in the metadata" in " ".join(said.remains)
+    (inline,) = [text for text in said.remains if "1 small version was stored in the metadata" in text]
+    assert f"after {KEPT_MS // DAY_MS} days" in inline
+    assert f"up to {OVERDUE_AGE_MS // DAY_MS} days" in inline
 
 
 async def stored_with(node: ObjectNode, key: str) -> bytes:
