@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from dwd.base.units import MIB
+from dwd.objects.s3client.core.object_facts import NO_TYPE
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
@@ -191,8 +192,13 @@ def test_edits_are_held_back_and_what_servers_format_anew_is_not(node, open_targ
     targets = open_targets("minio", "aws", "b2", "seaweedfs", "garage")
     odd = {"ContentType": "Text/HTML;charset=UTF-8", "CacheControl": "max-age=5,public", "Expires": "2031-01-01"}
     odd |= {"ContentDisposition": 'inline; filename="a b"', "ContentLanguage": "de", "Tagging": "a%20b=c%2Bd&e="}
-    odd |= {"Metadata": {"Under_Score": "a b", "empty": "", "word": "=?UTF-8?B?w6Q=?="}}
+    odd |= {"Metadata": {"Under_Score": "a b", "empty": "", "word": "=?UTF-8?B?w6Q=?=", "cjk": "=?UTF-8?B?55Sy?="}}
     kinds = {"odd": odd, "plain.png": {}, "retagged": {"Tagging": "a=b"}, "headers": {}, "tags": {}}
+    kinds |= {"untagged": {"Tagging": "a=b"}, "expires": {"Expires": "2031-01-01"}}
+    kinds |= {"plain.txt": {}, "typed.png": {}, "moved": {"WebsiteRedirectLocation": "/there"}}
+    large = {"large +ü": bytes(range(256)) * 8_192, "in parts": random.Random(SEED).randbytes(9 * MIB)}
+    edits = {"headers": {"CacheControl": "no-store"}, "expires": {"Expires": "2032-01-01"}}
+    edits |= {"typed.png": {"ContentType": "image/gif"}}
     scanned = {"TagSet": [{"Key": "scan", "Value": "clean"}]}
     with node.daemon() as daemon:
         node.wait_ready(daemon)
@@ -205,25 +211,39 @@ def test_edits_are_held_back_and_what_servers_format_anew_is_not(node, open_targ
                 writers.ours[key] = content
 
         write_all(b"<html>first")
+        for key, content in large.items():
+            here.upload_fileobj(io.BytesIO(content), "data", key, {"Tagging": "a=b"})
         for target in targets:
             start_mirror(node, target)
-        assert node.dwctl("job", "show", targets[0].job).good().json["estimates"][0] == "5 objects, 55 B now"
+        assert node.dwctl("job", "show", targets[0].job).good().json["estimates"][0] == "12 objects, 11 MiB now"
         wait_for_health(node, "in sync")
-        here.put_object_tagging(Bucket="data", Key="retagged", Tagging=scanned)
+        for key in ("retagged", *large):
+            here.put_object_tagging(Bucket="data", Key=key, Tagging=scanned)
         for target in targets:
-            place = {"Bucket": target.bucket, "Key": "headers"}
-            edit = {"Metadata": target.s3.head_object(**place)["Metadata"], "CacheControl": "no-store"}
-            target.s3.put_object(**place, Body=b"<html>first", **edit)
-            target.theirs["headers"] = b"<html>first"
+            for key, edit in edits.items():
+                place = {"Bucket": target.bucket, "Key": key}
+                metadata = target.s3.head_object(**place)["Metadata"]
+                target.s3.put_object(
+                    **place, Body=b"<html>first", Metadata=metadata, **{"ContentType": NO_TYPE, **edit}
+                )
+                target.theirs[key] = b"<html>first"
             if target.has_tags:
-                until("the tag arrives", lambda t=target: _has_tags(t, "retagged", scanned["TagSet"]))
+                for key in ("retagged", *large):
+                    until("the tag arrives", lambda t=target, k=key: _has_tags(t, k, scanned["TagSet"]))
                 target.s3.put_object_tagging(Bucket=target.bucket, Key="tags", Tagging=scanned)
-                target.theirs["tags"] = b"<html>first"
+                target.s3.delete_object_tagging(Bucket=target.bucket, Key="untagged")
+                target.theirs |= dict.fromkeys(("tags", "untagged"), b"<html>first")
+                assert target.front.copies == len(large), target.name
+            assert read_all(target.s3, target.bucket).items() >= large.items(), target.name
         write_all(b"the second")
+        for key in large:
+            here.delete_object(Bucket="data", Key=key)
         wait_for_health(node, "foreign writes")
         writers.wait_until_settled()
         for target in targets:
-            assert list_differences(node, target.job) == dict.fromkeys(target.theirs, "changed_both"), target.name
+            is_kept = "WebsiteRedirectLocation" in target.s3.head_object(Bucket=target.bucket, Key="moved")
+            expected = dict.fromkeys(target.theirs, "changed_both") | ({} if is_kept else {"moved": "differs"})
+            assert list_differences(node, target.job) == expected, target.name
 
 
 def _has_tags(target: Target, key: str, tags: list[dict[str, str]]) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from copy import copy
 from dataclasses import replace
+from urllib.parse import quote
 
 import aiohttp
 
@@ -41,7 +42,7 @@ from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, build_if_match, build_xml_request
 from dwd.objects.s3client.credentials import Credentials
 from dwd.objects.s3client.executor import RequestExecutor
-from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, HeaderHandling, RemoteObject, Undeleted
 from dwd.objects.s3client.probe import FeatureStore, probe
 from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.server import Server, lowercase_headers
@@ -319,6 +320,25 @@ class HttpBucket:
     async def encrypts_on_request(self, key: str) -> bool:
         return Feature.SSE_S3 in await self.probe_features(key)
 
+    async def probe_headers(self, key: str) -> HeaderHandling:
+        if self._store is None:
+            return HeaderHandling()
+        return await self._store.headers.probe(self.executor, key, _choose_folder(key), self._clock.monotonic())
+
+    async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
+        """Copies the object onto itself. The conditions cover the start of that copy, and its end if the server can."""
+        unchanged = Precondition(if_match=(old.etag,))
+        feature = choose_condition_feature(unchanged, await self.probe_features(old.key))
+        request_headers = {
+            **await self._build_headers(old.key, headers),
+            **(conditional_headers(unchanged, feature) if feature else {}),
+            "x-amz-copy-source": quote(f"/{self.name}/{old.key}"),
+            "x-amz-copy-source-if-match": answers.quote_etag(old.etag),
+            "x-amz-metadata-directive": "REPLACE",
+            "x-amz-tagging-directive": "REPLACE",
+        }
+        _ = await self.executor.ask(Request(method="PUT", key=old.key, headers=request_headers, slow=True))
+
     async def read_tags(self, key: str) -> Mapping[str, str]:
         answer = await self.executor.ask(Request(method="GET", key=key, query=(("tagging", ""),)))
         return await run_in_steps(answers.read_tags(answer.document))
@@ -405,7 +425,7 @@ class HttpBucket:
         """
         if not self._probe_refused:
             try:
-                return await self.detect_features(key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1])
+                return await self.detect_features(_choose_folder(key))
             except DwError as error:
                 if error.code != "remote.denied":
                     raise
@@ -475,3 +495,8 @@ class HttpBucket:
         etag = answers.unquote_etag(answer.headers.get("etag", ""))
         sent.check(etag, is_md5=not uses_sse_c_or_kms(answer.headers))
         return etag
+
+
+def _choose_folder(key: str) -> str:
+    """Returns the folder for a test object next to the key."""
+    return key[: key.rfind("/", 0, _FOLDER_CHARACTERS_MAX) + 1]

@@ -38,10 +38,6 @@ class RemoteObject:
     """Whether it has tags that the credentials may not read."""
     may_hide_tags: bool = field(default=False, compare=False)
     """Whether it may have tags that the server did not mention in its HEAD response."""
-    may_add_caching: bool = field(default=False, compare=False)
-    """Whether its Cache-Control may be a default of its bucket or server."""
-    may_guess_type: bool = field(default=False, compare=False)
-    """Whether its server replaces the type application/octet-stream by a guess, as SeaweedFS does."""
     tag_history: TagHistory | None = field(default=None, compare=False)
     """The edits of its tags. Only this cluster records them."""
 
@@ -49,6 +45,20 @@ class RemoteObject:
     def client_tags_ms(self) -> int:
         """When a client edited its tags, or 0 unless that is known to be the last edit."""
         return self.tag_history.client_ms if self.tag_history else 0
+
+
+@frozen
+class HeaderHandling:
+    """How a server changes the headers of one object. Names are those of HTTP, in lower case."""
+
+    unkept: frozenset[str] = frozenset()
+    """The headers that it drops or replaces."""
+    defaults: Mapping[str, str] = field(default_factory=dict)
+    """The headers that it adds to an object that was written without them."""
+    guessed_type: str = ""
+    """The type by which it replaces application/octet-stream, if it guesses one from the key."""
+    keeps_odd_expires: bool = True
+    """Whether it keeps an Expires that is not in HTTP's form of a date, such as `0`."""
 
 
 @frozen
@@ -150,6 +160,17 @@ class RemoteBucket(Protocol):
 
     async def encrypts_on_request(self, key: str) -> bool:
         """Returns whether the field `kms` of an upload's headers has an effect. It may test that next to `key`."""
+        ...
+
+    async def probe_headers(self, key: str) -> HeaderHandling:
+        """Returns how the server changes headers. It may test that next to `key`."""
+        ...
+
+    async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
+        """Has the server write an object of at most 5 GiB again, with these headers and tags.
+
+        Raises Conflict remote.changed if its ETag has changed.
+        """
         ...
 
     async def read_tags(self, key: str) -> Mapping[str, str]:

@@ -8,28 +8,51 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from enum import Enum, auto
 from typing import Protocol
 
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, PermissionDenied
 from dwd.objects.s3client.core.answers import quote_etag, read_tags
-from dwd.objects.s3client.core.features import PROBE_NAME, Feature, Features
-from dwd.objects.s3client.core.object_facts import ENCRYPTION, SSE_S3, is_google, parse_remote_object
+from dwd.objects.s3client.core.features import EXTENSION, PROBE_NAME, Feature, Features
+from dwd.objects.s3client.core.object_facts import (
+    ENCRYPTION,
+    MTIME_HEADER,
+    NO_TYPE,
+    SSE_S3,
+    SYSTEM_HEADERS,
+    is_google,
+    parse_remote_object,
+)
 from dwd.objects.s3client.core.refusals import is_unsupported
 from dwd.objects.s3client.core.requests import Request, content_md5
 from dwd.objects.s3client.executor import Answer, RequestExecutor
+from dwd.objects.s3client.ports import HeaderHandling
 from dwd.runtime.turns import run_in_steps
 
+HEADERS_SECONDS = 3_600.0
+"""How long a test of headers is trusted. The owner of a bucket can change its defaults."""
+EXTENSIONS_MAX = 1_000
 _CONTENT = b"dwd tests what this server supports. This object can be deleted.\n"
 _OTHER_ETAG = "0" * 32
+_COMMON_HEADERS = {
+    "cache-control": "max-age=7",
+    "content-disposition": "inline",
+    "content-encoding": "br",
+    "content-language": "en",
+    "expires": "Thu, 01 Jan 2037 00:00:00 GMT",
+    MTIME_HEADER: "1700000000.120",
+}
+_REDIRECT = {"x-amz-website-redirect-location": "/"}
+"""It is tested alone, because some servers refuse a write that has it."""
 
 
 class FeatureStore(Protocol):
     """Stores which optional S3 features were detected for one bucket. `lock` is held while the detection runs."""
 
     lock: asyncio.Lock
+    headers: HeaderProbes
 
     def load(self) -> Features | None:
         """Returns the stored features, or None if the server has not been probed yet."""
@@ -43,6 +66,7 @@ class MemoryFeatures:
 
     def __init__(self, features: Features | None = None) -> None:
         self.lock = asyncio.Lock()
+        self.headers = HeaderProbes()
         self._features = features
 
     def load(self) -> Features | None:
@@ -61,40 +85,95 @@ class _Outcome(Enum):
 
 async def probe(executor: RequestExecutor, folder: str) -> Features:
     """Detects the features with a test object under `folder`. Errors unrelated to a feature are raised."""
-    return await _Probe(executor, f"{folder}{PROBE_NAME}{secrets.token_hex(8)}").run()
+    async with _Probe(executor, folder).create_object() as test:
+        return await test.detect_features()
+
+
+class HeaderProbes:
+    """Tests how one bucket changes headers, and remembers that in memory. Few mirrors ever need it."""
+
+    def __init__(self) -> None:
+        self._lock, self._expires_at = asyncio.Lock(), 0.0
+        self._by_extension: dict[str, HeaderHandling] = {}
+
+    async def probe(self, executor: RequestExecutor, key: str, folder: str, now: float) -> HeaderHandling:
+        """Returns the handling of this key. If a policy denies the test object, no header is assumed to change."""
+        async with self._lock:
+            if now >= self._expires_at or len(self._by_extension) >= EXTENSIONS_MAX:
+                self._expires_at, self._by_extension = now + HEADERS_SECONDS, {}
+            if not (handling := await self._probe_extension(executor, folder, ".png")).guessed_type:
+                return handling
+            extension = EXTENSION.search(key)
+            return await self._probe_extension(executor, folder, extension[0] if extension else "")
+
+    async def _probe_extension(self, executor: RequestExecutor, folder: str, extension: str) -> HeaderHandling:
+        if extension not in self._by_extension:
+            handling = HeaderHandling()
+            with suppress(PermissionDenied):
+                async with _Probe(executor, folder, extension).create_object() as test:
+                    handling = await test.detect_header_handling()
+            self._by_extension[extension] = handling
+        return self._by_extension[extension]
 
 
 class _Probe:
-    def __init__(self, executor: RequestExecutor, key: str) -> None:
+    def __init__(self, executor: RequestExecutor, folder: str, extension: str = "") -> None:
         self._executor = executor
-        self._key = key
+        self._key = f"{folder}{PROBE_NAME}{secrets.token_hex(8)}{extension}"
         self._versions: list[str] = []
         self._is_encrypted = False
         """Whether the server has encrypted a write of the test object."""
 
-    async def run(self) -> Features:
+    @asynccontextmanager
+    async def create_object(self) -> AsyncIterator[_Probe]:
         key = self._key
         # The first write is conditional because a bucket's policy may require that.
         if await self._try_request(_build_put(key, {"if-none-match": "*"})) in {_Outcome.UNSUPPORTED, _Outcome.DENIED}:
             await self._write(_build_put(key, {}))
         try:
-            features = await self._probe_conditions()
-            if await self._keeps_tags():
-                features.add(Feature.TAGS)
-            if await self._executor.insist(self._checks_md5):
-                features.add(Feature.CONTENT_MD5)
-            with suppress(DwError):  # this feature is informational, so a failure must not block the write
-                if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
-                    features.add(Feature.OBJECT_LOCK)
-            if self._is_encrypted:
-                features.add(Feature.ENCRYPTED)
-            elif await self._encrypts_on_request():
-                features.add(Feature.SSE_S3)
-            return frozenset(features)
+            yield self
         finally:
             task = asyncio.current_task()
             if task is None or not task.cancelling():  # a caller whose deadline has passed does not wait for this
                 await self._delete()
+
+    async def detect_features(self) -> Features:
+        features = await self._probe_conditions()
+        if await self._keeps_tags():
+            features.add(Feature.TAGS)
+        if await self._executor.insist(self._checks_md5):
+            features.add(Feature.CONTENT_MD5)
+        with suppress(DwError):  # this feature is informational, so a failure must not block the write
+            if await self._try_request(Request(method="GET", query=(("object-lock", ""),))) is _Outcome.DONE:
+                features.add(Feature.OBJECT_LOCK)
+        if self._is_encrypted:
+            features.add(Feature.ENCRYPTED)
+        elif await self._encrypts_on_request():
+            features.add(Feature.SSE_S3)
+        return frozenset(features)
+
+    async def detect_header_handling(self) -> HeaderHandling:
+        await self._write(_build_put(self._key, {"content-type": NO_TYPE}))
+        plain = await self._read_headers()
+        stored_type = plain.get("content-type", NO_TYPE)
+        unkept = await self._find_unkept(_COMMON_HEADERS) | await self._find_unkept(_REDIRECT)
+        return HeaderHandling(
+            unkept=frozenset(unkept | (plain.keys() & {"expires"})),  # a default for it moves with the time
+            defaults={name: plain[name] for name in SYSTEM_HEADERS if name in plain},
+            guessed_type="" if stored_type == NO_TYPE else stored_type,
+            keeps_odd_expires=not await self._find_unkept({"expires": "0"}),
+        )
+
+    async def _find_unkept(self, headers: Mapping[str, str]) -> set[str]:
+        """Returns the headers that come back changed. If the server refuses them, no object can have lost them."""
+        try:
+            await self._write(_build_put(self._key, headers))
+        except DwError as error:
+            if error.retryable:
+                raise
+            return set()
+        stored = await self._read_headers()
+        return {name for name, value in headers.items() if stored.get(name) != value}
 
     async def _probe_conditions(self) -> set[Feature]:
         key, features = self._key, set()
@@ -143,9 +222,10 @@ class _Probe:
         return self._is_encrypted
 
     async def _read_etag(self) -> str:
-        return parse_remote_object(
-            self._key, (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
-        ).etag
+        return parse_remote_object(self._key, await self._read_headers()).etag
+
+    async def _read_headers(self) -> Mapping[str, str]:
+        return (await self._executor.ask(Request(method="HEAD", key=self._key))).headers
 
     async def _try_request(self, request: Request) -> _Outcome:
         try:

@@ -22,7 +22,15 @@ from dwd.objects.context import Context
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import EncryptionMode
 from dwd.objects.ports import Objects
-from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteBucket, RemoteObject, RemoteReader, Undeleted
+from dwd.objects.s3client.ports import (
+    NO_CONDITION,
+    NO_HEADERS,
+    HeaderHandling,
+    RemoteBucket,
+    RemoteObject,
+    RemoteReader,
+    Undeleted,
+)
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.transfer.change_feed import ChangeFeed, ShardFeeds
 from dwd.objects.transfer.own_bucket import ANY_BUCKET, TRANSFER, BucketIdentity, OwnBucket
@@ -216,6 +224,12 @@ class PrefixView:
 
     async def encrypts_on_request(self, key: str) -> bool:
         return await self._whole.encrypts_on_request(self._root + key)
+
+    async def probe_headers(self, key: str) -> HeaderHandling:
+        return await self._whole.probe_headers(self._root + key)
+
+    async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
+        await self._whole.rewrite(replace(old, key=self._root + old.key), headers)
 
     async def read_tags(self, key: str) -> Mapping[str, str]:
         return await self._whole.read_tags(self._root + key)

@@ -22,13 +22,14 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import replace
 
-from dwd.base.errors import Conflict, Corrupt, NotFound
-from dwd.base.units import GIB
+from dwd.base.errors import Conflict, Corrupt, DwError, NotFound
+from dwd.base.units import GIB, MIB
+from dwd.meta.jobs.core.retries import is_outage
 from dwd.objects.core.checksums import composite_etag, is_md5_etag
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject, RemoteReader
-from dwd.objects.transfer.core.comparison import build_copy_headers
+from dwd.objects.transfer.core.comparison import MARK, build_copy_headers
 from dwd.objects.transfer.core.marks import Marking, add_mark
 from dwd.objects.transfer.core.part_sizes import choose_part_bytes, etag_part_count, fits_part_count, split_into_parts
 from dwd.objects.transfer.core.progress import OpenUpload, upload_name
@@ -38,6 +39,8 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.request_window import RequestWindow
 
 PUT_BYTES_MAX = 5 * GIB
+REWRITE_BYTES_MIN = MIB
+"""A smaller object is uploaded again for new tags. That takes fewer requests than a copy within the server."""
 PARTS_AT_ONCE = 3
 PARTS_AT_ONCE_MAX = 12
 """The limit on concurrent parts, divided among a job's uploads. Each upload gets at least PARTS_AT_ONCE."""
@@ -144,6 +147,33 @@ class Copier:
         tags = headers.tags if self._needs_tags else {}
         headers = replace(headers, tags=tags, kms=KmsOptions() if info.is_encrypted else None)
         return add_mark(headers, listed, self._marking)
+
+    async def retag(self, wanted: RemoteObject, copy: RemoteObject, tags: Mapping[str, str]) -> None:
+        """Gives a copy the tags of its source. A mirror writes a remote copy again, because its mark describes them."""
+        if self._marking is not Marking.FULL or copy.tag_history is not None:
+            await self.copy_tags(copy, tags)
+            return
+        await self._require_tags_kept(copy.key)
+        if not (REWRITE_BYTES_MIN <= wanted.size <= PUT_BYTES_MAX and await self._try_rewrite(wanted, copy)):
+            await self.copy(wanted, copy)
+
+    async def _try_rewrite(self, wanted: RemoteObject, copy: RemoteObject) -> bool:
+        """Returns False if the server does not copy the object onto itself, as for one that it has archived."""
+        if (original := await self._source.find(wanted.key)) is None or original.etag != wanted.etag:
+            return False
+        headers = await self._build_headers(original, wanted)
+        try:
+            await self._target.rewrite(copy, headers)
+        except DwError as error:
+            if is_outage(error):
+                raise
+            return False
+        written = await self._target.find(copy.key)
+        if written is None or written.headers.user.get(MARK) != headers.user.get(MARK):
+            return False
+        if written.headers.tags != headers.tags:  # some servers ignore the tags of such a copy
+            await self._target.set_tags(copy.key, headers.tags)
+        return True
 
     async def copy_tags(self, copy: RemoteObject, tags: Mapping[str, str]) -> None:
         """Sets the tags of an existing copy. Raises Conflict remote.changed if it was replaced since its lookup."""

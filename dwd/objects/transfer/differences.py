@@ -11,13 +11,15 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
-from dwd.base.errors import DwError, InvalidArgument, PermissionDenied
+from dwd.base.errors import DwError, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 from dwd.meta.jobs.core.retries import is_outage
+from dwd.objects.s3client.core.object_facts import MTIME_HEADER
 from dwd.objects.s3client.core.paging import LoopGuard
-from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.s3client.ports import HeaderHandling, RemoteBucket, RemoteObject
 from dwd.objects.transfer.core.comparison import (
+    MODIFIED,
     Scrutiny,
     SyncAction,
     compare_head,
@@ -27,7 +29,14 @@ from dwd.objects.transfer.core.comparison import (
     read_source_etag,
 )
 from dwd.objects.transfer.core.differences import FOREIGN, NOT_ENCRYPTED, Difference, DifferenceKind
-from dwd.objects.transfer.core.marks import NO_TYPE, has_new_headers, read_mark, undo_server_defaults
+from dwd.objects.transfer.core.marks import (
+    TAGS,
+    compute_digests,
+    find_changed_fields,
+    read_digests,
+    read_mark,
+    undo_server_defaults,
+)
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, confirm_tags, find_counterparts, read_first_page
 from dwd.runtime.concurrency import for_each_concurrent
@@ -203,13 +212,13 @@ class ObjectComparison:
         history = self._history if self._history and self._history.needs_lookup(target) else None
         mismatch, foreign = replace(suspected, target=target), history.judge_write(source, target) if history else None
         if source is None:
-            return replace(mismatch, kind=foreign or await self._judge_by_mark(mismatch, target) or mismatch.kind)
+            return replace(mismatch, kind=foreign or await self._judge_edits(None, target) or mismatch.kind)
         if compare_head(source, target) is SyncAction.SAME:
             if self._scrutinize(source, target) is not Scrutiny.METADATA:
                 return None
             target = await self._read_hidden_tags(target)
             if (described := await self._compare_metadata(mismatch, source, target, is_listed=is_listed)) is None:
-                return self._adopt(mismatch, target, is_foreign=bool(foreign))
+                return await self._adopt(mismatch, target, is_foreign=bool(foreign))
             mismatch = described
         return await self._classify(mismatch, source, target, foreign)
 
@@ -219,32 +228,54 @@ class ObjectComparison:
         """Gives a difference between two objects its final kind. `foreign` is the verdict of `judge_write`."""
         if mismatch.reason == NOT_ENCRYPTED:
             foreign = None  # an equal copy loses nobody's write
-        elif not foreign and mismatch.kind not in FOREIGN:
-            foreign = await self._judge_by_mark(mismatch, target)
+        elif not foreign:
+            foreign = mismatch.kind if mismatch.kind in FOREIGN else await self._judge_edits(source, target)
         is_edited = mismatch.tags is not None and target.client_tags_ms > 0
         if not self._replaces_newer and (is_edited or is_newer(target, source)):
             return replace(mismatch, kind=DifferenceKind.NEWER)
         return replace(mismatch, kind=await self._allow_for_import(foreign, mismatch, target)) if foreign else mismatch
 
-    async def _judge_by_mark(self, mismatch: Mismatch, copy: RemoteObject) -> DifferenceKind | None:
-        if self._history is None or read_mark(copy) is None:
+    async def _judge_edits(self, source: RemoteObject | None, copy: RemoteObject) -> DifferenceKind | None:
+        if self._history is None or (kind := self._history.judge_edit(source, copy)) is None:
             return None
-        copy = await self._read_hidden_tags(copy)
-        return self._history.judge_by_mark(mismatch.source, copy, loses_tags=self._compares_tags)
+        return kind if await self._find_edits(await self._read_hidden_tags(copy)) else None
 
-    def _adopt(self, mismatch: Mismatch, copy: RemoteObject, *, is_foreign: bool) -> Mismatch | None:
+    async def _find_edits(self, copy: RemoteObject, original: RemoteObject | None = None) -> set[str]:
+        """Returns the fields that others have edited in a mirror's copy. Only a suspicion makes it test the server."""
+        written = self._history.recall_digests(copy, original) if self._history else {}
+        edits = find_changed_fields(written, copy.headers, HeaderHandling())
+        if edits - {TAGS}:
+            edits = find_changed_fields(written, copy.headers, await self._target.probe_headers(copy.key))
+        return edits if TAGS not in edits or await self._can_judge_tags(copy) else edits - {TAGS}
+
+    async def _can_judge_tags(self, copy: RemoteObject) -> bool:
+        if copy.tag_history is not None:  # it is in this cluster, where `judge_write` sees who edited them
+            return False
+        if copy.headers.tags:
+            return self._compares_tags or bool(read_digests(copy))
+        return not (copy.has_unread_tags or copy.may_hide_tags) and await self._target.keeps_tags(copy.key)
+
+    async def _adopt(self, mismatch: Mismatch, copy: RemoteObject, *, is_foreign: bool) -> Mismatch | None:
         """Returns what the mirror must write to call an equal copy its own, or None."""
         if not (self._adopts and self._history):
             return None
-        if is_foreign or has_new_headers(copy):
+        edits = await self._find_edits(copy)
+        if TAGS in edits and not self._compares_tags:  # a new copy would lose them
+            return None
+        if is_foreign or edits - {TAGS}:
             return mismatch
-        is_retagged = self._compares_tags and self._history.has_unknown_tags(copy)
-        return replace(mismatch, tags=copy.headers.tags) if is_retagged else None
+        lacks_digests = self._history.digests_from_ms and copy.headers.tags and not read_digests(copy)
+        needs_mark = edits or (lacks_digests and await self._can_judge_tags(copy))
+        return replace(mismatch, tags=copy.headers.tags) if needs_mark else None
 
     async def _read_hidden_tags(self, copy: RemoteObject) -> RemoteObject:
-        if not (self._compares_tags and copy.may_hide_tags):
+        """Returns the copy with the tags that HEAD did not mention. `may_hide_tags` stays if they cannot be read."""
+        if not copy.may_hide_tags or not (self._compares_tags or await self._target.keeps_tags(copy.key)):
             return copy
-        tags = await confirm_tags(self._target, copy, {})
+        try:
+            tags = await confirm_tags(self._target, replace(copy, has_unread_tags=True), {})
+        except NotFound, PermissionDenied:
+            return copy
         return replace(copy, headers=replace(copy.headers, tags=tags), may_hide_tags=False)
 
     async def _compare_metadata(
@@ -255,15 +286,26 @@ class ObjectComparison:
         if original is None or (original.size and original.etag != source.etag):
             return replace(mismatch, reason="it has changed since it was listed")
         original = replace(original, modified_unix_ms=source.modified_unix_ms)
-        had_caching, had_type = "cache-control" in original.headers.system, original.headers.content_type != NO_TYPE
-        copy = replace(copy, headers=undo_server_defaults(copy, had_caching=had_caching, had_type=had_type))
-        if not has_same_headers(original.headers, copy.headers):
-            edit = self._history and self._history.judge_edit(original, copy)
+        if not await self._has_same_headers(original, copy):
+            is_edited = self._history is not None and await self._find_edits(copy, original) - {TAGS}
+            edit = self._history.judge_edit(original, copy) if self._history and is_edited else None
             return replace(mismatch, kind=edit or mismatch.kind, reason="it has other headers")
         retagged = await self._compare_tags(mismatch, original, copy) if self._compares_tags else None
         if original.is_encrypted and not copy.is_encrypted and await self._must_encrypt(copy.key):
             return replace(retagged or replace(mismatch, reason=NOT_ENCRYPTED), lacks_encryption=True)
         return retagged
+
+    async def _has_same_headers(self, original: RemoteObject, copy: RemoteObject) -> bool:
+        """Compares headers without the server's defaults, and with an `mtime` that others have edited."""
+        ours, theirs = original.headers, copy.headers
+        if not has_same_headers(ours, theirs):
+            theirs = undo_server_defaults(theirs, ours, await self._target.probe_headers(copy.key))
+        if not has_same_headers(ours, theirs):
+            return False
+        is_brought_back = read_mark(original) is not None and MODIFIED not in theirs.user  # the import has added one
+        if is_brought_back or (MODIFIED in ours.user and MODIFIED in theirs.user):
+            return True
+        return MTIME_HEADER not in await self._find_edits(copy)
 
     async def _must_encrypt(self, key: str) -> bool:
         """Returns whether it is a difference that a copy shows no encryption. Some servers encrypt silently."""
@@ -276,12 +318,13 @@ class ObjectComparison:
         try:
             copy_tags = await confirm_tags(self._target, copy, tags)
         except PermissionDenied:  # they can still be written
+            if self._adopts and read_digests(copy).get(TAGS) == compute_digests(original.headers)[TAGS]:
+                return None
             return replace(mismatch, reason="the tags of its copy cannot be read", tags=tags)
         if tags == copy_tags:
             return None
         copy = replace(copy, headers=replace(copy.headers, tags=copy_tags))
-        edit = self._history and self._history.judge_edit(original, copy)
-        kind = edit if edit and (copy_tags or await self._target.keeps_tags(copy.key)) else mismatch.kind
+        kind = await self._judge_edits(original, copy) or mismatch.kind
         return replace(mismatch, kind=kind, target=copy, reason="it has other tags", tags=tags)
 
     async def _allow_for_import(self, kind: DifferenceKind, mismatch: Mismatch, target: RemoteObject) -> DifferenceKind:

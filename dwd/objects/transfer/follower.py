@@ -91,7 +91,10 @@ class Follower:
     async def run(self) -> None:
         if self._feed is not None:
             await self._require_positions(self._feed)
+        marked_all = self._records.marks_all_copies()
         while True:
+            if not marked_all and (marked_all := self._records.marks_all_copies()):
+                self._request_check()  # the upgrade has ended, so copies with tags can get their digests
             await self._follow()
             if self._state.wants_check or self._status.next_ms <= self._now():
                 await self._check()
@@ -107,10 +110,9 @@ class Follower:
 
     async def announce_copies(self, due: Sequence[Mismatch]) -> None:
         newest_ms = max((item.source.modified_unix_ms for item in due if item.source), default=0)
-        retagged = [(item.key, item.tags) for item in due if item.tags and self._spec.outward]
 
         def note_copies(old: TargetHistory) -> TargetHistory:
-            return replace(old.with_retagged(retagged), copied_until_ms=max(old.copied_until_ms, newest_ms))
+            return replace(old, copied_until_ms=max(old.copied_until_ms, newest_ms))
 
         await self._records.update_history(self._spec, note_copies, self._job.fence)
 
@@ -256,6 +258,7 @@ class Follower:
         state, status, now_ms = self._state, self._status, self._now()
         if not self._spec.versions:
             is_due = not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS
+            is_due |= self._records.marks_all_copies() and not (await self.load_history()).digests_from_ms
             state = replace(state, is_thorough=state.is_thorough or state.has_gap or is_due, has_gap=False)
         if self._spec.deletes or not self._spec.versions:
             remote_ms = await self._mark_remote_time()
@@ -272,8 +275,8 @@ class Follower:
             marked_ms = self._state.began_remote_ms if self._spec.outward else now_ms
 
             def note_check(old: TargetHistory) -> TargetHistory:
-                if old.has_unmarked_copies and not old.unmarked_until_ms and self._records.marks_all_copies():
-                    old = replace(old, unmarked_until_ms=marked_ms)
+                if state.is_thorough and not old.digests_from_ms and self._records.marks_all_copies():
+                    old = replace(old, digests_from_ms=marked_ms, has_compared_metadata=False)
                 return replace(old, arguments=dict(self._job.arguments))
 
             await self._records.update_history(self._spec, note_check, self._job.fence)
@@ -330,9 +333,9 @@ class Follower:
         )
         if not (self._spec.versions or backlog.count(Cause.FOREIGN)):
             await self._records.update_history(self._spec, TargetHistory.without_doubts, self._job.fence)
-        if self._state.thorough_ms and self._records.marks_all_copies():  # release 1.5 neither copies nor records edits
+        if state.is_thorough:
             await self._records.update_history(
-                self._spec, lambda old: replace(old, has_compared_metadata=True), self._job.fence
+                self._spec, lambda old: replace(old, has_compared_metadata=old.digests_from_ms > 0), self._job.fence
             )
         await self._save(at_once=True)
         is_in_step = not (backlog.count(*Cause) or state.has_gap)

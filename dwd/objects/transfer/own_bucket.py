@@ -16,7 +16,7 @@ from dwd.base.units import KIB
 from dwd.objects.core.ranges import ByteRange, RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.ports import ObjectReader, Objects
-from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, RemoteObject, Undeleted
+from dwd.objects.s3client.ports import NO_CONDITION, NO_HEADERS, HeaderHandling, RemoteObject, Undeleted
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Caller, Checksum, CompletedPart, ListRequest, ObjectHeaders, ObjectInfo, Precondition
 from dwd.runtime.concurrency import for_each_concurrent
@@ -156,6 +156,14 @@ class OwnBucket:
     async def encrypts_on_request(self, key: str) -> bool:
         del key
         return True
+
+    async def probe_headers(self, key: str) -> HeaderHandling:
+        del key
+        return HeaderHandling()
+
+    async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
+        body = await self.open(old.key, etag=old.etag)
+        _ = await self.put(old.key, body, headers=headers, precondition=Precondition(if_match=(old.etag,)))
 
     async def read_tags(self, key: str) -> Mapping[str, str]:
         with _translate_errors():

@@ -15,6 +15,7 @@ from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import RemoteRow
 from dwd.objects.s3client.core.features import Feature, Features
+from dwd.objects.s3client.probe import HeaderProbes
 
 SAVE_SECONDS = 10.0
 _FORM = "v3"
@@ -26,6 +27,7 @@ class StoredFeatures:
 
     def __init__(self, meta: MetaClient, clock: Clock, row: RemoteRow, bucket: str) -> None:
         self.lock = asyncio.Lock()
+        self.headers = HeaderProbes()
         self.row = row
         self._setting = (
             f"{_build_setting_prefix(row.name)}{bucket}/"  # a name that ends in .123 would belong to a region

@@ -325,11 +325,11 @@ class Sweep:
         return await comparison.find_mismatches([(entry, listed.get(entry.key)) for entry in page])
 
     async def _copy(self, wanted: RemoteObject, due: Mismatch) -> bool:
-        if due.target is not None and due.tags is not None and not due.lacks_encryption:
-            await self._copier.copy_tags(due.target, due.tags)
-            return True
         async with self._large if wanted.size > SMALL_BYTES_MAX else nullcontext():
-            await self._copier.copy(wanted, due.target)
+            if due.target is not None and due.tags is not None and not due.lacks_encryption:
+                await self._copier.retag(wanted, due.target, due.tags)
+            else:
+                await self._copier.copy(wanted, due.target)
         return True
 
     async def _run_with_retries(

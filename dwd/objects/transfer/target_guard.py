@@ -180,6 +180,10 @@ class _GuardedTarget(PrefixView):
         await self._require_own(key)
         return await super().complete_upload(key, upload, parts, precondition=precondition)
 
+    async def rewrite(self, old: RemoteObject, headers: ObjectHeaders) -> None:
+        await self._require_own(old.key)
+        await super().rewrite(old, headers)
+
     async def set_tags(self, key: str, tags: Mapping[str, str]) -> None:
         await self._require_own(key)
         await super().set_tags(key, tags)

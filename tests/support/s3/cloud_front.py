@@ -27,6 +27,8 @@ class Front(ThreadingHTTPServer):
         self.behind, self.cloud = urlsplit(endpoint).netloc, cloud
         self.endpoint = f"http://127.0.0.1:{self.server_port}"
         self.is_down, self.requests = False, 0
+        self.copies = 0
+        """How many copies within the server have succeeded."""
         self._numbers = itertools.count(1)
 
     def handle_error(self, *_arguments) -> None:
@@ -62,6 +64,8 @@ class _Handler(BaseHTTPRequestHandler):
                 link.request(self.command, self.path, body or None, dict(self.headers))
                 answer = link.getresponse()
                 status, headers, data = answer.status, answer.getheaders(), answer.read()
+            if "x-amz-copy-source" in self.headers and status == 200:
+                self.server.copies += 1
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in {"transfer-encoding", "connection"}:

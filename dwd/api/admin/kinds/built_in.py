@@ -218,7 +218,7 @@ KINDS = (
     Kind(
         name="mirrors",
         title="Bucket mirrors",
-        records={"mirror.target": Saved("mirror target", progress=(*_MIRROR_TIMES, "in_step_ms", "retagged"))},
+        records={"mirror.target": Saved("mirror target", progress=(*_MIRROR_TIMES, "in_step_ms"))},
         note="A restore leaves them paused.",
         handler="dwd.api.admin.kinds.mirrors:MirrorHandler",
         after=("buckets", "remotes"),

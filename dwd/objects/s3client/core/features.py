@@ -30,7 +30,8 @@ Features = frozenset[Feature]
 ASSUMED: Features = frozenset(Feature) - {Feature.CONTENT_MD5, Feature.SSE_S3, Feature.ENCRYPTED}
 """The features assumed for a server that was not probed. Each counts as supported until the server rejects it."""
 PROBE_NAME = ".dwd-probe-"
-_PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}\Z")
+EXTENSION = re.compile(r"\.[0-9A-Za-z+-]{1,24}\Z")
+_PROBE_KEY = re.compile(rf"(?:^|/){re.escape(PROBE_NAME)}[0-9a-f]{{16}}(?:\Z|{EXTENSION.pattern})")
 
 
 def is_probe(key: str) -> bool:

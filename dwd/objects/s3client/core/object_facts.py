@@ -22,9 +22,11 @@ from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.values import Checksum, ObjectHeaders
 
 ENCRYPTION, SSE_S3 = "x-amz-server-side-encryption", "AES256"
+NO_TYPE = "application/octet-stream"
+MTIME_HEADER = "x-amz-meta-mtime"
 UNVERSIONED = frozenset({"", "null"})
 """The version IDs of objects that were written without versioning."""
-_SYSTEM = (
+SYSTEM_HEADERS = (
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -52,8 +54,8 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
         etag=etag,
         modified_unix_ms=modified * 1_000,
         headers=ObjectHeaders(
-            content_type=headers.get("content-type") or "application/octet-stream",
-            system={name: decode_header_text(headers[name]) for name in _SYSTEM if name in headers},
+            content_type=headers.get("content-type") or NO_TYPE,
+            system={name: decode_header_text(headers[name]) for name in SYSTEM_HEADERS if name in headers},
             user={
                 name.removeprefix(_USER_PREFIX): decode_header_text(value)
                 for name, value in headers.items()
@@ -65,8 +67,6 @@ def parse_remote_object(key: str, headers: Mapping[str, str]) -> RemoteObject:
         etag_is_digest=is_md5_etag(etag) and not uses_sse_c_or_kms(headers),
         is_encrypted=ENCRYPTION in headers,
         has_version_id=has_version_id(headers),
-        may_add_caching=_is_b2_or_google(headers),
-        may_guess_type="seaweed-x-amz-etag" in headers or headers.get("server", "").startswith("SeaweedFS"),
     )
 
 
@@ -100,10 +100,6 @@ def check_download(key: str, status: int, headers: Mapping[str, str], etag: str,
 def is_google(headers: Mapping[str, str]) -> bool:
     """Returns whether the response is from Google Cloud Storage."""
     return any(name.startswith("x-goog-") for name in headers)
-
-
-def _is_b2_or_google(headers: Mapping[str, str]) -> bool:
-    return headers.get("x-amz-version-id", "").startswith("4_z") or is_google(headers)
 
 
 def _is_web_page(etag: str, headers: Mapping[str, str]) -> bool:

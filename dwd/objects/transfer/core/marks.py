@@ -4,11 +4,10 @@ The mark is the user metadata MARK:
 
     [time of the source object]-[checksum of its key, size and ETag]-[digest].[digest]...
 
-The digests describe what the copy was written with: one for each standard header, one for the user metadata, and one
-for the tags. They show an edit even when the source object is gone. Release 1.5 accepts only a mark without them.
+The digests describe what the copy was written with, in the order of FIELDS. That of an absent field is empty. They show
+an edit even when the source object is gone. Release 1.5 accepts only a mark without them.
 
-Hazard: a server that changes a header on its own makes every copy look edited. So the digests leave out what servers
-are known to add or to format anew.
+Invariant: a mirror changes nothing in a remote copy without writing its mark anew, not even its tags.
 """
 
 from __future__ import annotations
@@ -16,16 +15,24 @@ from __future__ import annotations
 import json
 import zlib
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from enum import Enum, auto
 
 from dwd.base.numbers import parse_number
-from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3client.core.object_facts import MTIME_HEADER, NO_TYPE, SYSTEM_HEADERS
+from dwd.objects.s3client.ports import HeaderHandling, RemoteObject
+from dwd.objects.s3protocol.dates import http_date, parse_http_date
 from dwd.objects.s3protocol.encoded_words import decode_header_text
 from dwd.objects.transfer.core.comparison import MARK, MODIFIED, add_user_metadata, read_source_etag
 from dwd.objects.values import SOURCE_ETAG, ObjectHeaders
 
-NO_TYPE = "application/octet-stream"
+TAGS, _USER, _TYPE, _EXPIRES = "tags", "user", "content-type", "expires"
+FIELDS = (_TYPE, *SYSTEM_HEADERS, MTIME_HEADER, _USER, TAGS)
+"""Marks are stored, so a change of these fields needs a way to read the old ones."""
+_ODD = "x"
+"""Ends the digest of an Expires that is not in HTTP's form of a date."""
+Digests = Mapping[str, str]
 
 
 class Marking(Enum):
@@ -41,8 +48,8 @@ def add_mark(headers: ObjectHeaders, source: RemoteObject, marking: Marking) -> 
     mark = f"{source.modified_unix_ms}-{_compute_checksum(source, source.etag)}"
     user = add_user_metadata({name: value for name, value in headers.user.items() if name != MARK}, {MARK: mark})
     if marking is Marking.FULL:
-        digests = sorted({*_digest_headers(headers), _digest_tags(headers.tags)})
-        user = add_user_metadata(user, {MARK: f"{mark}-{'.'.join(digests)}"})
+        digests = compute_digests(headers)
+        user = add_user_metadata(user, {MARK: f"{mark}-{'.'.join(digests[name] for name in FIELDS)}"})
     return replace(headers, user=user)
 
 
@@ -53,51 +60,71 @@ def read_mark(target: RemoteObject) -> int | None:
     return parse_number(copied_ms) if etag and checksum == _compute_checksum(target, etag) else None
 
 
-def has_new_headers(copy: RemoteObject) -> bool:
-    """Returns whether the mark shows that the copy was written with other headers. A removed one does not count."""
-    _, _, digests = _split_mark(copy)
-    had_type = _digest("standard", {"content-type": NO_TYPE}) not in digests
-    headers = undo_server_defaults(copy, had_caching=False, had_type=had_type)
-    return bool(digests) and not _digest_headers(headers) <= digests
+def read_digests(copy: RemoteObject) -> Digests:
+    """Returns the digests in the mark of a HEAD response, by field. The result is empty if there are none."""
+    digests = _split_mark(copy)[2].split(".")
+    return dict(zip(FIELDS, digests, strict=True)) if len(digests) == len(FIELDS) else {}
 
 
-def has_new_tags(copy: RemoteObject) -> bool:
-    """Returns whether the copy has tags, and the mark shows that it was written with others."""
-    _, _, digests = _split_mark(copy)
-    return bool(digests and copy.headers.tags) and _digest_tags(copy.headers.tags) not in digests
-
-
-def undo_server_defaults(copy: RemoteObject, *, had_caching: bool, had_type: bool) -> ObjectHeaders:
-    """Returns the copy's headers without what its server may have filled in, because it was written without it."""
-    headers = copy.headers
-    if copy.may_add_caching and not had_caching:
-        headers = replace(headers, system={k: v for k, v in headers.system.items() if k != "cache-control"})
-    return replace(headers, content_type=NO_TYPE) if copy.may_guess_type and not had_type else headers
-
-
-def _split_mark(copy: RemoteObject) -> tuple[str, str, set[str]]:
-    copied_ms, _, rest = copy.headers.user.get(MARK, "").partition("-")
-    checksum, _, digests = rest.partition("-")
-    return copied_ms, checksum, set(digests.split(".")) if digests else set()
-
-
-def _digest_headers(headers: ObjectHeaders) -> set[str]:
-    user = {name: value for name, value in headers.user.items() if name not in {MARK, MODIFIED, SOURCE_ETAG}}
-    standard = {"content-type": headers.content_type, **headers.system}
-    return {_digest("user", user)} | {
-        _digest("standard", {name: value}) for name, value in standard.items() if name != "expires" and value
+def compute_digests(headers: ObjectHeaders) -> Digests:
+    """Returns a digest for each of FIELDS. It is the same for the forms in which servers return one value."""
+    user = {name: value for name, value in headers.user.items() if value and name not in {MARK, MODIFIED, SOURCE_ETAG}}
+    return {
+        **{name: _digest_standard(name, headers.system.get(name, "")) for name in SYSTEM_HEADERS},
+        _TYPE: _digest_standard(_TYPE, headers.content_type),
+        MTIME_HEADER: _digest_standard(MTIME_HEADER, headers.user.get(MODIFIED, "")),
+        _USER: _digest_entries({name: " ".join(_decode(value).split()) for name, value in user.items()}),
+        TAGS: _digest_entries(headers.tags),
     }
 
 
-def _digest_tags(tags: Mapping[str, str]) -> str:
-    return f"{zlib.crc32(json.dumps(sorted(tags.items())).encode()):08x}"
+def find_changed_fields(written: Digests, headers: ObjectHeaders, handling: HeaderHandling) -> set[str]:
+    """Returns the fields in which a copy's headers differ from what was written, unless its server explains that."""
+    found, defaults = compute_digests(headers), compute_digests(ObjectHeaders(system=handling.defaults))
+    explained = {name for name in handling.defaults if written.get(name) == "" and found[name] == defaults[name]}
+    if handling.guessed_type == headers.content_type and written.get(_TYPE) == _digest_standard(_TYPE, NO_TYPE):
+        explained.add(_TYPE)
+    if not handling.keeps_odd_expires and written.get(_EXPIRES, "").endswith(_ODD):
+        explained.add(_EXPIRES)
+    changed = {name for name, digest in written.items() if digest.removesuffix(_ODD) != found[name].removesuffix(_ODD)}
+    return changed - explained - handling.unkept
 
 
-def _digest(kind: str, entries: Mapping[str, str]) -> str:
-    """Leaves out white space, empty values and all but ASCII, which servers return in different ways."""
-    texts = ("".join(f"{name}={decode_header_text(value)}".split()) for name, value in entries.items() if value)
-    ascii_texts = sorted(text.encode("ascii", "ignore") for text in texts)
-    return f"{zlib.crc32(b' '.join([kind.encode(), *ascii_texts])):08x}"
+def undo_server_defaults(copy: ObjectHeaders, source: ObjectHeaders, handling: HeaderHandling) -> ObjectHeaders:
+    """Returns the copy's headers without what its server has filled in, because the source lacks it."""
+    changed = find_changed_fields(compute_digests(source), copy, handling)
+    system = {name: value for name, value in copy.system.items() if name in source.system or name in changed}
+    is_guessed = source.content_type == NO_TYPE and _TYPE not in changed
+    return replace(copy, system=system, content_type=NO_TYPE if is_guessed else copy.content_type)
+
+
+def _split_mark(copy: RemoteObject) -> tuple[str, str, str]:
+    copied_ms, _, rest = copy.headers.user.get(MARK, "").partition("-")
+    checksum, _, digests = rest.partition("-")
+    return copied_ms, checksum, digests
+
+
+def _digest_standard(name: str, value: str) -> str:
+    if not (text := "".join(_decode(value).split())):
+        return ""
+    if name != _EXPIRES:
+        return _digest_entries({name: text})
+    seconds = parse_http_date(value)
+    is_usual = seconds is not None and http_date(seconds) == value
+    return _digest_entries({name: text if seconds is None else str(seconds)}) + ("" if is_usual else _ODD)
+
+
+def _digest_entries(entries: Mapping[str, str]) -> str:
+    return f"{zlib.crc32(json.dumps(sorted(entries.items())).encode()):08x}" if entries else ""
+
+
+def _decode(value: str) -> str:
+    """Returns a header's text. Servers return UTF-8 as it came, as encoded words, or read as Latin-1."""
+    text = decode_header_text(value)
+    with suppress(UnicodeError):
+        while (repaired := text.encode("latin-1", "surrogateescape").decode()) != text:
+            text = repaired
+    return text
 
 
 def _compute_checksum(entry: RemoteObject, etag: str) -> str:

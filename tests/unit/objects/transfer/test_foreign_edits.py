@@ -7,20 +7,25 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.units import DAY_SECONDS
+from dwd.base.errors import Conflict, PermissionDenied
+from dwd.base.units import DAY_SECONDS, MIB
+from dwd.objects.s3client.ports import HeaderHandling
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.gateway import ALICE
 from tests.support.fakes.mirror_site import MirrorSite
 from tests.support.fakes.two_sides import fill, held
 
 RED, CLEAN = {"team": "red"}, {"scan": "clean"}
+HEADERS = ObjectHeaders(
+    system={"expires": "Thu, 01 Jan 2037 00:00:00 GMT", "content-language": "zh"}, user={"title": "甲"}, tags=RED
+)
 rest = AsyncMock()
 
 
 async def start(**options) -> MirrorSite:
     site = MirrorSite(**{"delete": "yes", "every": "604800", **options})
     await site.sides.open()
-    await site.write(site.source, {"a": b"ours", "b": b"ours"}, headers=ObjectHeaders(tags=RED))
+    await site.write(site.source, {"a": b"ours", "b": b"ours"}, headers=HEADERS)
     await site.follow()
     return site
 
@@ -76,17 +81,53 @@ async def change_source(site, change: str) -> None:
         await site.write(site.source, {"a": b"ours" if change == "same bytes" else b"longer"})
 
 
-async def edit_caching(site) -> None:
-    headers = replace((await site.target.find("a")).headers, system={"cache-control": "max-age=60"})
-    await site.write(site.target, {"a": b"ours"}, headers=headers)
+def edit_header(group: str, name: str, value: str | None):
+    """Returns an edit that sets or removes one header, and keeps the mark."""
+
+    async def edit(site) -> None:
+        headers = (await site.target.find("a")).headers
+        entries = {key: text for key, text in {**getattr(headers, group), name: value}.items() if text}
+        await site.write(site.target, {"a": b"ours"}, headers=replace(headers, **{group: entries}))
+
+    return edit
+
+
+HEADER_EDITS = {
+    "new metadata": edit_headers,
+    "metadata without ASCII": edit_header("user", "title", "乙"),
+    "mtime": edit_header("user", "mtime", "1.5"),
+    "no mtime": edit_header("user", "mtime", None),
+    "caching": edit_header("system", "cache-control", "max-age=60"),
+    "expires": edit_header("system", "expires", "Fri, 02 Jan 2037 00:00:00 GMT"),
+    "no language": edit_header("system", "content-language", None),
+}
+EDITS = HEADER_EDITS | {
+    "tags": lambda site: edit_tags(site, site.target, CLEAN),
+    "no tags": lambda site: edit_tags(site, site.target, {}),
+}
+
+
+@pytest.mark.parametrize("edit", EDITS)
+async def test_edit_outlasts_a_thorough_check_and_can_be_brought_back(edit) -> None:
+    site = await start()
+    await EDITS[edit](site)
+    edited, site.sides.feed.expired = await site.target.find("a"), len(site.sides.feed.log) + 1
+    await site.write(site.source, {"c": b"new"})
+    await site.follow(rest)
+    assert (site.status().health, await site.target.find("a")) == ("foreign writes", edited)
+    assert await site.differences() == {"a": "overwritten_there"}
+    await site.bring_back()
+    site.restart()
+    await site.follow(rest, lambda: change_source(site, "write"), rest)
+    assert (site.status().health, await site.differences()) == ("in sync", {})
 
 
 @pytest.mark.parametrize("change", ["write", "same bytes", "delete"])
-@pytest.mark.parametrize("edit", [edit_headers, edit_caching, lambda site: edit_tags(site, site.target, CLEAN)])
+@pytest.mark.parametrize("edit", EDITS)
 @pytest.mark.parametrize("outward", ["yes", "no"])
 async def test_edit_is_held_back_when_the_source_is_overwritten_or_deleted(outward, edit, change) -> None:
     site = await start(outward=outward)
-    await edit(site)
+    await EDITS[edit](site)
     edited = await site.target.find("a")
     await change_source(site, change)
     site.advance(8 * DAY_SECONDS)
@@ -137,28 +178,121 @@ async def test_series_of_tag_edits_in_the_source_is_not_foreign() -> None:
         assert (site.status().health, await read_tags(site.target)) == ("in sync", tags)
 
 
-async def test_header_that_the_server_drops_is_no_foreign_edit(monkeypatch) -> None:
+@pytest.mark.parametrize("tags", [RED, {}])
+async def test_edit_that_restores_earlier_tags_of_the_mirror_is_held_back(tags) -> None:
     site = await start()
-    put = site.target.put
-    monkeypatch.setattr(
-        site.target, "put", lambda *what, headers, **more: put(*what, headers=replace(headers, system={}), **more)
+    await site.follow(*(lambda step=step: edit_tags(site, site.source, step) for step in ({}, RED, CLEAN)))
+    await edit_tags(site, site.target, tags)
+    await site.follow(lambda: change_source(site, "delete"), rest)
+    assert (site.status().health, await read_tags(site.target)) == ("foreign writes", tags)
+
+
+@pytest.mark.parametrize("refusal", [None, Conflict("remote.archived", "it is archived")])
+async def test_large_copy_gets_new_tags_without_an_upload_unless_the_server_refuses(monkeypatch, refusal) -> None:
+    site = await start()
+    await site.follow(lambda: site.write(site.source, {"a": bytes(MIB)}))
+    monkeypatch.setattr(site.source, "open", read := AsyncMock(wraps=site.source.open))
+    monkeypatch.setattr(site.target, "rewrite", AsyncMock(wraps=site.target.rewrite, side_effect=refusal))
+    await site.follow(lambda: edit_tags(site, site.source, CLEAN))
+    assert (await read_tags(site.target), read.called) == (CLEAN, bool(refusal))
+    await site.follow(lambda: change_source(site, "write"))
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+async def start_without_digests(origin: str, headers: ObjectHeaders) -> MirrorSite:
+    """Returns a mirror that has yet to check copies of release 1.5, or objects that its target held at the start."""
+    site = MirrorSite(delete="yes", every="604800")
+    await site.sides.open()
+    await site.write(site.source, {"a": b"ours", "b": b"ours"}, headers=headers)
+    if origin == "release 1.5":
+        site.meta.active_version = 22
+        await site.follow()
+    else:
+        await site.write(site.target, {"a": b"ours", "b": b"ours"}, headers=headers)
+    return site
+
+
+async def finalize(site) -> None:
+    site.meta.active_version = 23
+
+
+@pytest.mark.parametrize("edit", [None, "tags", "no tags", "expires"])
+@pytest.mark.parametrize("tags", [RED, {}])
+@pytest.mark.parametrize("origin", ["release 1.5", "the target"])
+async def test_copy_without_digests_is_protected_after_one_check_that_writes_only_tagged_ones(origin, tags, edit):
+    site = await start_without_digests(origin, replace(HEADERS, tags=tags))
+    before = await site.target.find("b")
+    await site.follow(lambda: finalize(site), rest)
+    assert (await site.target.find("b") != before) == bool(tags)
+    unedited = await site.target.find("a")
+    await EDITS.get(edit, rest)(site)
+    is_edited = await site.target.find("a") != unedited
+    await site.follow(lambda: change_source(site, "write"), rest)
+    assert await site.differences() == ({"a": "changed_both"} if is_edited else {})
+
+
+async def test_first_check_holds_back_edited_headers_of_a_copy_of_the_last_release() -> None:
+    site = await start_without_digests("release 1.5", HEADERS)
+    await edit_headers(site)
+    await site.follow(lambda: finalize(site), rest)
+    assert await site.differences() == {"a": "overwritten_there"}
+
+
+def change_like_a_server(monkeypatch, site) -> None:
+    """Makes the target drop one header, fill in two, and format a date anew."""
+    show = site.target._shown
+
+    def change(entry):
+        headers = entry.headers
+        system = {"cache-control": "max-age=600", **headers.system}
+        system.pop("content-language", None)
+        if system.get("expires") == "2037-01-01":
+            system["expires"] = "Thu, 01 Jan 2037 00:00:00 GMT"
+        guess = headers.content_type.replace("application/octet-stream", "text/plain")
+        return replace(show(entry), headers=replace(headers, system=system, content_type=guess))
+
+    handling = HeaderHandling(
+        unkept=frozenset({"content-language"}),
+        defaults={"cache-control": "max-age=600"},
+        guessed_type="text/plain",
+        keeps_odd_expires=False,
     )
-    await site.write(site.source, {"a": b"next"}, headers=ObjectHeaders(system={"expires": "0"}))
-    await site.follow(lambda: edit_tags(site, site.source, RED), rest)
-    assert (site.status().health, await read_tags(site.target)) == ("in sync", RED)
+    monkeypatch.setattr(site.target, "_shown", change)
+    monkeypatch.setattr(site.target, "probe_headers", AsyncMock(return_value=handling))
 
 
-async def test_default_caching_of_the_target_is_no_foreign_edit(monkeypatch) -> None:
+async def test_what_the_server_changes_is_no_foreign_edit_but_another_caching_is(monkeypatch) -> None:
+    site = await start()
+    change_like_a_server(monkeypatch, site)
+    odd = ObjectHeaders(system={"expires": "2037-01-01"})
+    await site.follow(
+        lambda: site.write(site.source, {"a": b"ours"}, headers=odd), lambda: change_source(site, "write")
+    )
+    await site.follow(lambda: change_source(site, "same bytes"), lambda: site.delete(site.source, "b"))
+    assert (site.status().health, await site.differences()) == ("in sync", {})
+    await EDITS["caching"](site)
+    await site.follow(lambda: change_source(site, "write"))
+    assert await site.differences() == {"a": "changed_both"}
+
+
+async def test_tags_that_cannot_be_read_are_not_taken_for_removed(monkeypatch) -> None:
     site = await start()
     show = site.target._shown
 
-    def add_caching(entry):
-        headers = replace(entry.headers, system={"cache-control": "max-age=600"})
-        return replace(show(entry), headers=headers, may_add_caching=True)
+    def hide_tags(entry):
+        return replace(show(entry), headers=replace(entry.headers, tags={}), may_hide_tags=True)
 
-    monkeypatch.setattr(site.target, "_shown", add_caching)
-    await site.follow(lambda: change_source(site, "write"), rest)
-    assert (site.status().health, await site.differences()) == ("in sync", {})
+    monkeypatch.setattr(site.target, "_shown", hide_tags)
+    monkeypatch.setattr(site.target, "read_tags", AsyncMock(side_effect=PermissionDenied("remote.denied", "no")))
+    await site.follow(lambda: change_source(site, "write"))
+    assert (site.status().health, (await held(site.target))["a"]) == ("in sync", b"longer")
+
+
+async def test_mirror_without_tags_keeps_those_of_others() -> None:
+    site = await start(no_tags="yes")
+    await edit_tags(site, site.target, CLEAN)
+    await site.follow(lambda: change_source(site, "same bytes"), lambda: change_source(site, "write"))
+    assert (site.status().health, await read_tags(site.target)) == ("foreign writes", CLEAN)
 
 
 async def test_mirror_without_tags_brings_back_no_removal_of_tags() -> None:
