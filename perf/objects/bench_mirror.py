@@ -1,11 +1,10 @@
 """Measures a mirror to another server: how it follows a large bucket, and how fast it fills a target.
 
-    python -m perf.objects.bench_mirror [--quick] [--only follow|small|large] [--whole-check] [--rounds N]
+    python -m perf.objects.bench_mirror [--quick] [--only follow|small|large] [--objects N] [--rounds N]
 
 `follow` gives two clusters the same million objects, as rows without data. It measures how long a change takes to
 arrive, the requests of an idle mirror, and the memory beside a small bucket's. The first check reads the headers of
-every copy, which may take hours. Only `--whole-check` waits for its end. Otherwise the large bucket is watched
-for half a minute of that check, and the figures after a check are those of the small bucket.
+every copy. The idle requests are counted after it, so a million objects take about half an hour.
 
 `small` and `large` copy a bucket to MinIO with a mirror, `mc mirror` and `rclone copy`, which take turns. The mirror's
 time includes dwctl's start and plan. `minio`, `mc` and `rclone` must be on PATH.
@@ -37,7 +36,7 @@ from perf.meta.bench_large_bucket import MODEL, fill_stopped
 from perf.meta.bench_listing import BUCKET
 from perf.peers.minio import SingleMinIO
 
-SMALL, CHANGES, IDLE_SECONDS, WATCH_SECONDS = 2_000, 5, 5.0, 30.0
+SMALL, CHANGES, IDLE_SECONDS = 2_000, 5, 10.0
 LOADS = {"small": ("4 KiB", 4 * KIB, 5_000), "large": ("16 MiB", 16 * MIB, 48)}
 
 
@@ -46,9 +45,9 @@ class Following:
     """The seconds of a change during and after the first check, the idle requests, and the peak memory."""
 
     during: float
-    peak_mib: float = 0.0
-    after: float | None = None
-    idle_requests: float | None = None
+    after: float
+    idle_requests: float
+    peak_mib: float
 
 
 def wait_until(is_done: Callable[[], Any], pause_seconds: float) -> float:
@@ -98,22 +97,17 @@ def time_changes(source: Cluster, target: Cluster, name: str) -> float:
     return max(seconds)
 
 
-def measure_following(scratch: Path, objects: int, *, whole_check: bool) -> Following:
+def measure_following(scratch: Path, objects: int) -> Following:
     with ExitStack() as ending:
         source, target = start_filled([scratch / f"{name}-{objects}" for name in ("here", "there")], objects, ending)
         add_remote(source, target.s3)
         _ = dwctl(source.folder, "bucket", "mirror", BUCKET, f"s3://{BUCKET}", "--remote=far", "--delete", "--yes")
         began = time.monotonic()
-        result = Following(during=time_changes(source, target, "during"))
-        if whole_check:
-            _ = wait_until(lambda: read_mirror(source)["health"] == "in sync", 2.0)
-            result.after, result.idle_requests = time_changes(source, target, "after"), count_idle_requests(source)
-        else:
-            time.sleep(max(0.0, began + WATCH_SECONDS - time.monotonic()))
-            rate = int(read_mirror(source)["objects"]) / (time.monotonic() - began)
-            print(f"the first check compares {rate:,.0f} objects a second", flush=True)
-        result.peak_mib = source.memory().peak_mib
-        return result
+        during = time_changes(source, target, "during")
+        _ = wait_until(lambda: read_mirror(source)["health"] == "in sync", 2.0 if objects == SMALL else 20.0)
+        print(f"the first check compares {objects / (time.monotonic() - began):,.0f} objects a second", flush=True)
+        after, idle_requests = time_changes(source, target, "after"), count_idle_requests(source)
+        return Following(during=during, after=after, idle_requests=idle_requests, peak_mib=source.memory().peak_mib)
 
 
 def read_mirror(cluster: Cluster) -> dict[str, Any]:
@@ -129,14 +123,15 @@ def count_idle_requests(cluster: Cluster) -> float:
     return sum(read_metric(cluster, "dwd_s3client_requests")) - requests
 
 
-def judge_following(scratch: Path, objects: int, *, whole_check: bool) -> list[str]:
+def judge_following(scratch: Path, objects: int) -> list[str]:
     verdicts, results = [], {}
     for count in sorted({SMALL, objects}):
-        result = results[count] = measure_following(scratch, count, whole_check=whole_check or count == SMALL)
-        figures = {"seconds of a change during a check": judged(result.during, most=5.0)}
-        if result.after is not None and result.idle_requests is not None:
-            figures["after it"] = judged(result.after, most=5.0)
-            figures["idle requests"] = judged(result.idle_requests, most=0.0)
+        result = results[count] = measure_following(scratch, count)
+        figures = {
+            "seconds of a change during a check": judged(result.during, most=5.0),
+            "after it": judged(result.after, most=5.0),
+            "idle requests": judged(result.idle_requests, most=0.0),
+        }
         if count > SMALL:
             figures["memory over the small bucket's"] = judged(result.peak_mib / results[SMALL].peak_mib, most=1.5)
         print(f"{count:,} objects: " + "; ".join(map(" ".join, figures.items())), flush=True)
@@ -206,7 +201,6 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--objects", type=int, default=1_000_000)
     parser.add_argument("--only", choices=("follow", *LOADS))
-    parser.add_argument("--whole-check", action="store_true")
     parser.add_argument("--rounds", type=int, default=1)
     options = parser.parse_args()
     verdicts, parts = [], [part for part in LOADS if options.only in {None, part}]
@@ -216,7 +210,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="dwd-perf-") as scratch:
         if options.only in {None, "follow"}:
             objects = SMALL if options.quick else max(SMALL, options.objects)
-            verdicts += judge_following(Path(scratch), objects, whole_check=options.whole_check)
+            verdicts += judge_following(Path(scratch), objects)
         if parts:
             verdicts += measure_filling(Path(scratch), parts, rounds=options.rounds, share=8 if options.quick else 1)
     sys.exit(1 if any("!" in verdict for verdict in verdicts) else 0)
