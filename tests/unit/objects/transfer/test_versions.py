@@ -473,3 +473,27 @@ async def test_mirror_of_versions_keeps_and_counts_what_clients_wrote_after_its_
         await asyncio.sleep(0.01)
         await site.s3.call("put_object", Bucket="near", Key="k", Body=b"client")
         kind._taken_up.clear()
+
+
+@pytest.mark.parametrize("is_made_again", [False, True])
+async def test_mirror_of_versions_deletes_nothing_for_a_source_that_was_made_again(site: Site, is_made_again) -> None:
+    arguments = {**await create_plain_pair(site), "versions": "yes", "every": "600", "delete": "yes"}
+    places, created_ms = site.build_kind()._places, CLOCK.unix_ms() - 1_000
+    places.find_creation_ms = AsyncMock(side_effect=lambda _: created_ms)
+    kind, job = create_kind(places), SoloJob(JobPlan(steps=("follow",)), arguments)
+    meta = kind._records._meta
+    meta.live, meta.created, job.wait = [job], stamp_from_unix_ms(CLOCK.unix_ms()), AsyncMock(side_effect=Rested)
+    with pytest.raises(Rested):
+        await kind.run(job)
+    await site.s3.call("delete_object", Bucket="far", Key="k")
+    if is_made_again:
+        await site.s3.call("delete_bucket", Bucket="far")
+        await site.s3.call("create_bucket", Bucket="far")
+        created_ms = CLOCK.unix_ms()
+    await site.s3.call("put_object", Bucket="far", Key="other", Body=b"new")
+    kind._taken_up.clear()
+    for _ in range(2 if is_made_again else 1):  # the runner retries after an error
+        with pytest.raises(Unavailable, match="made again") if is_made_again else pytest.raises(Rested):
+            await kind.run(job)
+    keys = [entry["Key"] for entry in (await site.s3.call("list_objects_v2", Bucket="near"))["Contents"]]
+    assert keys == (["k", "other"] if is_made_again else ["other"])
