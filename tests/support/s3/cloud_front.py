@@ -66,6 +66,8 @@ class _Handler(BaseHTTPRequestHandler):
                 status, headers, data = answer.status, answer.getheaders(), answer.read()
             if "x-amz-copy-source" in self.headers and status == 200:
                 self.server.copies += 1
+        if self.server.cloud == "b2" and all(name.lower() != "cache-control" for name, _ in headers):
+            headers.append(("Cache-Control", "max-age=600"))  # the bucket's default
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in {"transfer-encoding", "connection"}:
