@@ -7,6 +7,7 @@ from dwd.base.units import DAY_SECONDS, MIB
 from dwd.objects.transfer.bucket_pair import BucketPair
 from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.size_estimate import Count
+from dwd.objects.transfer.sweep import SMALL_BYTES_MAX
 
 MONTH_SECONDS = DAYS_A_MONTH * DAY_SECONDS
 PART_BYTES = 8 * MIB
@@ -25,7 +26,8 @@ def describe_mirror_bill(spec: MirrorSpec, count: Count) -> tuple[str, str]:
     listings, transfers = count_listings(count.objects), count.objects + count.bytes // PART_BYTES
     checks = MONTH_SECONDS // spec.every_seconds * ((2 if spec.deletes else 1) * listings + 1)
     if spec.outward:
-        first = _format_units(count, writes=transfers + 2 * listings, sent=count.bytes)
+        large = min(count.objects, count.bytes // SMALL_BYTES_MAX)  # each is looked up after its copy
+        first = _format_units(count, writes=transfers + 2 * listings, reads=large, sent=count.bytes)
         month, change = _format_units(count, writes=checks), "a write, up to 3 reads and its bytes"
     else:
         first = _format_units(count, writes=listings, reads=transfers, fetched=count.bytes)

@@ -6,10 +6,12 @@ cluster finds changes only by checks. A thorough check also compares the headers
 Invariants:
 * `in_step_ms` advances only while no key is pending, and no change can have been missed. So the lag is never too low.
 * A pending key is saved together with the feed positions that have passed it, and before the sweep's cursor does.
+* Neither of those passes a large object that is still being copied (`background_copies`).
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 
@@ -20,12 +22,13 @@ from dwd.base.units import DAY_SECONDS, counted
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.s3protocol.dates import iso_date
+from dwd.objects.transfer.background_copies import BackgroundCopies, FeedPoint
 from dwd.objects.transfer.bucket_pair import BucketOpener
-from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed
+from dwd.objects.transfer.change_feed import TRUNCATED, TRUSTED_MS, ChangeFeed, Positions
 from dwd.objects.transfer.core.backlog import Backlog, Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.marks import Marking
-from dwd.objects.transfer.core.progress import SweepProgress, decode_status, encode_status
+from dwd.objects.transfer.core.progress import FailedObject, SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import Mismatch
 from dwd.objects.transfer.mirror_records import Findings, MirrorRecords
@@ -33,6 +36,7 @@ from dwd.objects.transfer.mirror_spec import MirrorSpec
 from dwd.objects.transfer.mirror_sweep import MirrorSweep
 from dwd.objects.transfer.recreation import MADE_AGAIN, SourceEvidence, Witness
 from dwd.objects.transfer.version_sweep import VersionOptions, VersionSweep
+from dwd.runtime.concurrency import first_error
 
 POLL_SECONDS = 1.0
 REST_SECONDS = 20.0
@@ -76,12 +80,22 @@ class Follower:
         """The listed keys of the backlog that the running check has confirmed."""
         self._saved_ms = self._reported_ms = self._retry_ms = 0
         self._retry_seconds = 0.0
-        self._read_ms = self._status.in_step_ms
-        """A time up to which the feed was read."""
+        self._tasks = asyncio.TaskGroup()
+        start = FeedPoint(number=0, positions=saved.positions, read_ms=self._status.in_step_ms)
+        self._background = BackgroundCopies(self._tasks, start)
+        self.uploads = {upload.name: upload for upload in self.tally.uploads}
         self._witness = Witness(spec.between.prefix)
         self._evidence = SourceEvidence(places, spec.between)
         self._doubts_source = False
         """Whether the running check has found that the remote source may be another bucket than before."""
+
+    @property
+    def tally(self) -> SweepProgress:
+        return self._status.tally
+
+    @tally.setter
+    def tally(self, tally: SweepProgress) -> None:
+        self._status = replace(self._status, tally=tally)
 
     async def check_soon(self) -> None:
         """Requests a check of all keys. A running check has passed some already, so another one follows it."""
@@ -89,6 +103,13 @@ class Follower:
         await self._save()
 
     async def run(self) -> None:
+        try:
+            async with self._tasks:
+                await self._follow_and_check()
+        except BaseExceptionGroup as group:
+            raise first_error(group) from group
+
+    async def _follow_and_check(self) -> None:
         if self._feed is not None:
             await self._require_positions(self._feed)
         marked_all = self._records.marks_all_copies()
@@ -149,6 +170,9 @@ class Follower:
     async def finish_page(self, sweep: MirrorSweep) -> None:
         await self._save()
         await self._follow(sweep)
+        while await self._background.wait_for_check(POLL_SECONDS):
+            await self._follow(sweep)
+            await self._job.report(cursor=encode_status(self._status))
 
     def _has_lost_most(self, deletions: int) -> bool:
         peak = self._state.objects_peak
@@ -164,7 +188,8 @@ class Follower:
         """Requests a check if the remote target has lost an earlier copy, as it has if its bucket was made again."""
         if not (self._spec.outward and self._status.in_step_ms) or self._backlog.count(*Cause):
             return
-        if key := await self._witness.find_lost_key(await self._open_sides(), await self.load_history(), changed):
+        busy = {*changed, *self._background.keys}
+        if key := await self._witness.find_lost_key(await self._open_sides(), await self.load_history(), busy):
             self.add_pending(key, Cause.DELETED)
             self._request_check()
 
@@ -173,8 +198,22 @@ class Follower:
         end, known = await feed.find_end(), self._state.positions
         if not known or any(index < known.get(group, 0) for group, index in end.items()):
             self.count_objects(0 if known else self._status.tally.objects)  # as release 1.5 last counted them
-            self._state = replace(self._state, positions=dict(end), has_gap=True)
-            self._request_check()
+            self._skip_to(end)
+
+    def _skip_to(self, end: Positions) -> None:
+        self._advance(end)
+        self._state = replace(self._state, has_gap=True)
+        self._request_check()
+
+    def _advance(self, positions: Positions, read_ms: int = 0) -> None:
+        """Notes that the changes up to these positions are copied, pending, or being copied in the background."""
+        old = self._background.point
+        self._background.point = FeedPoint(number=old.number + 1, positions=positions, read_ms=read_ms or old.read_ms)
+
+    def _declare_in_step(self, until_ms: int) -> None:
+        if oldest := self._background.find_oldest_point():
+            until_ms = min(until_ms, oldest.read_ms)
+        self._status = replace(self._status, in_step_ms=max(self._status.in_step_ms, until_ms))
 
     def _request_check(self) -> None:
         self._state = replace(self._state, wants_check=bool(self._status.began_ms))
@@ -184,7 +223,9 @@ class Follower:
         if self._feed is None:
             return
         had_foreign, had_failed = (bool(self._backlog.list_keys(cause)) for cause in (Cause.FOREIGN, Cause.FAILED))
-        if self._now() >= self._retry_ms and (failed := self._backlog.list_keys(Cause.FAILED)):
+        await self._finish_background_copies(sweep)
+        failed = [key for key in self._backlog.list_keys(Cause.FAILED) if key not in self._background.keys]
+        if failed and self._now() >= self._retry_ms:
             self._retry_seconds = backoff.double_pause(self._retry_seconds, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
             await self._sync_keys(failed, sweep)
             self._retry_ms = self._now() + int(self._retry_seconds * 1_000)
@@ -197,44 +238,67 @@ class Follower:
             self._request_check()  # it finds what was not listed, and refills what was deleted
         await self._save()
         if caught_up_ms and not (self._state.has_gap or self._state.is_thorough or self._backlog.count(*Cause)):
-            self._status = replace(self._status, in_step_ms=caught_up_ms)
+            self._declare_in_step(caught_up_ms)
+
+    async def _finish_background_copies(self, sweep: MirrorSweep | None) -> None:
+        unlisted, repeated = self._backlog.unlisted.total(), list[str]()
+        for copy in self._background.pop_ended():
+            key, self._reported_ms = copy.due.key, 0
+            if copy.outcome is True and copy.due.target is None and not copy.is_for_check:
+                self.count_objects(1)
+            if copy.changed_since or copy.outcome is False:
+                repeated.append(key)
+            elif isinstance(copy.outcome, FailedObject):
+                self.add_pending(key, Cause.FAILED, copy.outcome.why)
+            else:
+                self._backlog.remove(key)
+        self._note_overflow(unlisted)
+        await self._sync_keys(repeated, sweep)
 
     async def _read_feed(self, feed: ChangeFeed, sweep: MirrorSweep | None) -> int:
         """Returns the time up to which all changes were read, or 0 if more remain."""
         for _ in range(ROUNDS_MAX):
-            asked_ms = self._now()
+            if self._background.is_full:
+                break
+            asked_ms, point = self._now(), self._background.point
             try:
-                changed = await feed.read(self._state.positions)
+                changed = await feed.read(point.positions)
             except Conflict as error:
                 if error.code != TRUNCATED:
                     raise
-                self._state = replace(self._state, positions=dict(await feed.find_end()), has_gap=True)
-                self._request_check()
+                self._skip_to(await feed.find_end())
                 return 0
             await self._sync_keys(changed.keys, sweep)
-            if self._state.positions.keys() - changed.positions.keys() and asked_ms - self._read_ms > TRUSTED_MS:
-                self._state = replace(self._state, has_gap=True)
-                self._request_check()
-            self._state = replace(self._state, positions=dict(changed.positions))
+            if point.positions.keys() - changed.positions.keys() and asked_ms - point.read_ms > TRUSTED_MS:
+                self._skip_to(changed.positions)
+            self._advance(changed.positions, 0 if changed.has_more else asked_ms)
             if not changed.has_more:
-                self._read_ms = asked_ms
                 return asked_ms
         return 0
 
-    async def _sync_keys(self, keys: Collection[str], sweep: MirrorSweep | None, *, refills: bool = True) -> None:
-        if not keys:
-            return
-        used, unlisted = sweep or await self._create_sweep(), self._backlog.unlisted.total()
-        for key in keys:
-            self._backlog.remove(key)
-            self._seen.discard(key)
-        await self._look_for_witness(keys)
-        await used.sync_keys(keys, refills=refills)
-        if self._backlog.unlisted.total() > unlisted:
+    async def _sync_keys(self, changed: Collection[str], sweep: MirrorSweep | None, *, refills: bool = True) -> None:
+        with self._background.release(changed) as keys:
+            if not keys:
+                return
+            used, unlisted = sweep or await self._create_sweep(), self._backlog.unlisted.total()
+            were_pending = [self._backlog.listed[key] for key in keys & self._backlog.listed.keys()]
+            for key in keys:
+                self._backlog.remove(key)
+                self._seen.discard(key)
+            await self._look_for_witness(keys)
+            await used.sync_keys(keys, refills=refills)
+        for entry in were_pending:
+            if entry.key in self._background.keys:  # the feed would not bring it again
+                self.add_pending(entry.key, entry.cause, entry.why)
+        self._note_overflow(unlisted)
+        self._reported_ms = 0
+
+    def _note_overflow(self, unlisted_before: int) -> None:
+        """Leaves the keys that found no room in the backlog to a check."""
+        if self._backlog.unlisted.total() > unlisted_before:
             self._state = replace(self._state, has_gap=True)
             if self._status.next_ms and self._backlog.unlisted[Cause.FAILED]:
                 self._status = replace(self._status, next_ms=min(self._status.next_ms, self._now() + RECHECK_MS_MIN))
-        self._status, self._reported_ms = replace(self._status, tally=used.tally), 0
 
     async def _check(self) -> None:
         """Runs or resumes a check, and schedules the next."""
@@ -255,7 +319,7 @@ class Follower:
         self._reported_ms = 0
 
     async def _begin_check(self) -> None:
-        state, status, now_ms = self._state, self._status, self._now()
+        state, now_ms = self._state, self._now()
         if not self._spec.versions:
             is_due = not self._spec.outward and now_ms - state.thorough_ms >= THOROUGH_MS
             is_due |= self._records.marks_all_copies() and not (await self.load_history()).digests_from_ms
@@ -267,8 +331,8 @@ class Follower:
         self._doubts_source, self._evidence = False, SourceEvidence(self._places, self._spec.between)
         self._backlog.unlisted.clear()
         self._seen.clear()
-        tally = status.tally.start_next_sweep() if status.began_ms else status.tally
-        self._status = replace(status, tally=tally, began_ms=now_ms, next_ms=0)
+        tally = self.tally.start_next_sweep() if self._status.began_ms else self.tally
+        self._status = replace(self._status, tally=tally, began_ms=now_ms, next_ms=0)
         await self._job.report(cursor=encode_status(self._status), flush=True)  # before the record speaks of this check
         await self._save(at_once=True)
         if not self._spec.versions:
@@ -293,8 +357,8 @@ class Follower:
         self.count_objects(counted_objects - self._state.objects)
         if self._spec.deletes:
             await sweep.prune()
-        await self._sync_keys(self._backlog.listed.keys() - self._seen, sweep, refills=refills)
-        self._status = replace(self._status, tally=sweep.tally)
+        unseen = self._backlog.listed.keys() - {*self._seen, *self._background.keys}
+        await self._sync_keys(unseen, sweep, refills=refills)
 
     async def _sweep_versions(self) -> None:
         _ = await self._open_sides()  # raises if the target overlaps that of another job
@@ -338,16 +402,17 @@ class Follower:
                 self._spec, lambda old: replace(old, has_compared_metadata=old.digests_from_ms > 0), self._job.fence
             )
         await self._save(at_once=True)
-        is_in_step = not (backlog.count(*Cause) or state.has_gap)
-        in_step_ms = max(status.in_step_ms, status.began_ms if is_in_step else 0)
-        self._status = replace(status, in_step_ms=in_step_ms, next_ms=max(now_ms + 1, next_ms))
+        if not (backlog.count(*Cause) or state.has_gap):
+            self._declare_in_step(status.began_ms)
+        self._status = replace(self._status, next_ms=max(now_ms + 1, next_ms))
 
     async def _create_sweep(self) -> MirrorSweep:
         sides, spec = await self._open_sides(), replace(self._spec, empties=self._may_empty())
         marking = Marking.FULL
         if not self._records.marks_all_copies():  # no mirror can have `--no-encryption` until the upgrade has ended
             marking, spec = Marking.WITHOUT_DIGESTS, replace(spec, encryption=False)
-        return MirrorSweep(self._job, sides, self._status.tally, spec, ledger=self, rate=self._rate, marking=marking)
+        background = self._background if self._feed else None
+        return MirrorSweep(self._job, sides, spec, ledger=self, rate=self._rate, marking=marking, background=background)
 
     def _may_empty(self) -> bool:
         return self._spec.empties and not self._state.checked_ms
@@ -362,6 +427,7 @@ class Follower:
         is_foreign = backlog.count(Cause.FOREIGN) or recounted.get(Cause.FOREIGN)
         state = self._state = replace(
             self._state,
+            positions=dict((self._background.find_oldest_point() or self._background.point).positions),
             pending=tuple(backlog.listed[key] for key in sorted(backlog.listed)),
             unlisted=dict(+backlog.unlisted),
             failed=failed,

@@ -3,7 +3,7 @@
 Invariants:
 * What others wrote to the target is neither replaced nor deleted. Such keys go into the backlog.
 * A target object is deleted only if a fresh lookup shows that the source lacks its key. It must also be unchanged since
-  it was judged, as far as the server can check that. Many cannot, so no copy runs between judging and deleting.
+  it was judged, as far as the server can check that. Many cannot, so it awaits no copy between judging and deleting.
 * Nothing is deleted while the source is empty, has lost most of its objects, or is another bucket than before. That is
   usually a mistake.
 """
@@ -11,8 +11,9 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from dwd.base.errors import DwError
@@ -21,28 +22,32 @@ from dwd.meta.jobs.core.retries import is_outage
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.s3client.core.paging import LoopGuard
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
+from dwd.objects.transfer.background_copies import BackgroundCopies, Outcome
 from dwd.objects.transfer.core.backlog import Cause
 from dwd.objects.transfer.core.comparison import Scrutiny
 from dwd.objects.transfer.core.differences import FOREIGN, DifferenceKind
 from dwd.objects.transfer.core.marks import Marking
-from dwd.objects.transfer.core.progress import FailedObject, SweepProgress
+from dwd.objects.transfer.core.progress import FailedObject, OpenUpload, SweepProgress
 from dwd.objects.transfer.core.target_history import TargetHistory
 from dwd.objects.transfer.differences import Mismatch, ObjectComparison, Pair, is_listed_equal
 from dwd.objects.transfer.lookup import ASKED_AT_ONCE, find_counterparts, read_first_page
 from dwd.objects.transfer.mirror_spec import MirrorSpec
-from dwd.objects.transfer.sweep import Sweep, empty_source_error
+from dwd.objects.transfer.sweep import NOT_STORED, SMALL_BYTES_MAX, Sweep, empty_source_error
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import TokenBucket
 
 DELETED_AT_ONCE = 1_000
 PAGE_SECONDS = 2.0
-"""How long a page of an outward mirror's check should take. Changes wait for its end."""
+"""How long a page of an outward mirror's check should take. Changes wait for its small objects."""
 BUSY_KEYS_MIN, BUSY_KEYS_MAX = 100, 1_000
 """The range of the limit on a page's busy keys, which are those that need requests of their own."""
 
 
 class Ledger(Protocol):
     """What a mirror remembers between sweeps."""
+
+    tally: SweepProgress
+    uploads: dict[str, OpenUpload]
 
     async def load_history(self) -> TargetHistory: ...
 
@@ -65,12 +70,16 @@ class Ledger(Protocol):
     def encode_cursor(self, tally: SweepProgress) -> bytes: ...
 
     async def finish_page(self, sweep: MirrorSweep) -> None:
-        """Saves the pending keys before the cursor passes them, and lets the mirror follow recent changes."""
+        """Follows recent changes until the page's large objects are copied, and saves the pending keys."""
         ...
 
 
 class MirrorSweep(Sweep):
-    """A mirror's sweep. `refills` says whether `run` copies an object again whose copy others have deleted."""
+    """A mirror's sweep. `refills` says whether `run` copies an object again whose copy others have deleted.
+
+    Large objects are left to `background`, if there is one. Those copies may outlast the sweep, so its progress is kept
+    by the ledger.
+    """
 
     refills = False
 
@@ -78,17 +87,18 @@ class MirrorSweep(Sweep):
         self,
         job: RunningJob,
         sides: tuple[RemoteBucket, RemoteBucket],
-        tally: SweepProgress,
         spec: MirrorSpec,
         *,
         ledger: Ledger,
         rate: TokenBucket | None,
         marking: Marking = Marking.FULL,
+        background: BackgroundCopies | None = None,
     ) -> None:
+        self._spec, self._ledger, self._background = spec, ledger, background
         super().__init__(
             job,
             *sides,
-            tally,
+            ledger.tally,
             prefix=spec.between.prefix,
             replaces_newer=True,
             rate=rate,
@@ -97,11 +107,19 @@ class MirrorSweep(Sweep):
             needs_tags=spec.tags,
             needs_encryption=spec.encryption,
             marking=marking,
+            uploads=ledger.uploads,
         )
-        self._spec, self._ledger = spec, ledger
         self._listed: dict[str, RemoteObject] = {}
         """The target's objects for the current page."""
         self._busy_limit, self._busy_keys, self._page_began = BUSY_KEYS_MIN, 0, 0.0
+
+    @property
+    def tally(self) -> SweepProgress:
+        return self._ledger.tally
+
+    @tally.setter
+    def tally(self, tally: SweepProgress) -> None:
+        self._ledger.tally = tally
 
     async def prune(self) -> None:
         """Deletes the target's objects that the source lacks. Raises SafetyRefused transfer.empty_source."""
@@ -118,7 +136,7 @@ class MirrorSweep(Sweep):
         pairs, absent = await self._look_up(keys, in_source=True)
         own = await self._select_own(pairs, refills=refills, are_listed=False)
         await self._announce_copies(own)
-        sent, _, failures = await self._copy_all(own)
+        sent, _, failures = await super()._copy_all(self._defer_large(own, is_check=False))
         self._ledger.count_objects(len({item.key for item in own if item.target is None} & {one.key for one in sent}))
         pairs, returned = await self._look_up(absent if self._spec.deletes else (), in_source=False)
         gone, deleted = await self._select_own(pairs, refills=False, are_listed=False), self.tally.deleted
@@ -134,6 +152,33 @@ class MirrorSweep(Sweep):
         for failure in failures:
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
         self._count_copies(sent)
+
+    async def _copy_all(self, due: Sequence[Mismatch]) -> tuple[list[RemoteObject], set[str], list[FailedObject]]:
+        return await super()._copy_all(self._defer_large(due, is_check=True))
+
+    def _defer_large(self, due: Sequence[Mismatch], *, is_check: bool) -> list[Mismatch]:
+        """Starts the copies of large objects in the background, and returns the other differences."""
+        others = []
+        for item in due:
+            if self._background and item.source and item.source.size > SMALL_BYTES_MAX and not item.is_unsure:
+                send = partial(self._send_large, item.source, item, is_check=is_check)
+                self._background.start(item, item.source.size, send, is_check=is_check)
+            else:
+                others.append(item)
+        return others
+
+    async def _send_large(self, wanted: RemoteObject, due: Mismatch, has_waited: bool, *, is_check: bool) -> Outcome:
+        if has_waited and due.target is not None:  # others may have edited it since it was judged
+            comparison = await self._create_comparison(lambda *_: Scrutiny.METADATA)
+            fresh = await comparison.find_mismatches([(wanted, due.target)])
+            if not fresh or fresh[0].kind in FOREIGN or fresh[0].is_unsure:
+                return False
+            due = fresh[0]
+        outcome = await self._run_with_retries(due.key, partial(self._copy, wanted, due), wanted.etag)
+        if outcome is True and is_check and not await self._is_stored(wanted, None):
+            return FailedObject(key=due.key, why=NOT_STORED)
+        self._count_copies([wanted] if outcome is True and due.tags is None else [])
+        return outcome
 
     async def _look_up(self, keys: Collection[str], *, in_source: bool) -> tuple[list[Pair], list[str]]:
         """Returns the objects of the keys that the source has, or else of those that it lacks, and the other keys."""
@@ -160,25 +205,34 @@ class MirrorSweep(Sweep):
         """Returns the differences that the mirror may remove, and holds the others back."""
         if not pairs:
             return []
-        comparison = ObjectComparison(
-            self._source,
-            self._target,
-            prefix=self._prefix,
-            deletes=self._spec.deletes,
-            history=await self._ledger.load_history(),
-            scrutinize=self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA,
-            compares_tags=self._spec.tags,
-            needs_encryption=self._spec.encryption,
-            adopts=True,
+        comparison = await self._create_comparison(
+            self._ledger.choose_scrutiny if are_listed else lambda *_: Scrutiny.METADATA
         )
         own = []
         for mismatch in await comparison.find_mismatches(pairs, are_listed=are_listed):
+            if self._background and mismatch.key in self._background.keys:
+                continue
             is_deleted = mismatch.kind is DifferenceKind.DELETED_THERE
             if mismatch.kind not in FOREIGN or (is_deleted and refills):
                 own.append(mismatch)
             else:
                 self._ledger.add_pending(mismatch.key, Cause.DELETED if is_deleted else Cause.FOREIGN)
         return own
+
+    async def _create_comparison(
+        self, scrutinize: Callable[[RemoteObject, RemoteObject], Scrutiny]
+    ) -> ObjectComparison:
+        return ObjectComparison(
+            self._source,
+            self._target,
+            prefix=self._prefix,
+            deletes=self._spec.deletes,
+            history=await self._ledger.load_history(),
+            scrutinize=scrutinize,
+            compares_tags=self._spec.tags,
+            needs_encryption=self._spec.encryption,
+            adopts=True,
+        )
 
     async def _announce_copies(self, due: Sequence[Mismatch]) -> None:
         await self._job.report()  # raises if the lease ran out while this process was stopped
@@ -217,7 +271,6 @@ class MirrorSweep(Sweep):
             self._ledger.add_pending(failure.key, Cause.FAILED, failure.why)
         self._adapt_busy_limit()
         await self._ledger.finish_page(self)
-        await self._report_page()
 
     async def _prune_page(self, unlisted: Sequence[RemoteObject]) -> None:
         gone: list[RemoteObject] = []
@@ -240,6 +293,7 @@ class MirrorSweep(Sweep):
         failures += self._hold_back(own, objection) if objection else await self._delete(own)
         self.tally = self.tally.with_failures(failures)
         await self._finish_page(failures)
+        await self._report_page()
 
     async def _must_keep_last_copies(self) -> bool:
         return not (self._spec.empties or await read_first_page(self._source, prefix=self._prefix, after=""))

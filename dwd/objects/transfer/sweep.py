@@ -61,6 +61,7 @@ WITNESSES_MAX = 32
 """How many objects from all over the source are tried as well. One that is served disproves an outage."""
 OUTAGE_FAILURES_MIN = 10
 """How many failures count as an outage of the source, if no object at all could be copied."""
+NOT_STORED = "the target accepted it but did not store it"
 _OBJECT_ERRORS = (Conflict, Corrupt, NotFound, PermissionDenied, InvalidArgument)
 """Errors that affect one object, not the whole server."""
 _OBJECT_CODES = frozenset({"remote.internal_error", "remote.refused", "remote.condition_refused"})
@@ -85,6 +86,7 @@ class Sweep:
 
     `is_mirror` means that the job repeats its passes indefinitely. An object is then skipped after any error other than
     an outage, and unfinished uploads are kept for the next pass. With `verifies`, headers and tags are compared too.
+    Sweeps that copy at the same time share their open `uploads`.
     """
 
     noun = "object"
@@ -110,6 +112,7 @@ class Sweep:
         needs_tags: bool = True,
         needs_encryption: bool = False,
         marking: Marking = Marking.NONE,
+        uploads: dict[str, OpenUpload] | None = None,
     ) -> None:
         self.tally = tally
         self._job = job
@@ -131,7 +134,7 @@ class Sweep:
         """The last retryable error for which an object was skipped."""
         self._witnesses: list[RemoteObject] = []
         """Some source objects that did not fail."""
-        self._uploads = {upload.name: upload for upload in tally.uploads}
+        self._uploads = {upload.name: upload for upload in tally.uploads} if uploads is None else uploads
         self._told: tuple[OpenUpload, ...] = tally.uploads
         self._scrutiny = Scrutiny.METADATA if verifies else Scrutiny.CONTENT
         self._copier = Copier(
@@ -232,13 +235,14 @@ class Sweep:
         ]
         lost = await self._find_bad_copies(sent)
         listed = await self._find_still_listed(absent)
-        failures += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
+        failures += [FailedObject(key=key, why=NOT_STORED) for key in sorted(lost)]
         failures += [
             FailedObject(key=key, why="it is listed, but the server returns NoSuchKey") for key in sorted(listed)
         ]
         present = [entry for entry in page if entry.key not in absent or entry.key in listed]
         self._add_witnesses(present, {failure.key for failure in failures})
         self._count_copies([entry for entry in sent if entry.key not in lost])
+        await self._finish_page(failures)
         self.tally = replace(
             self.tally.with_failures(failures),
             after=page[-1].key,
@@ -247,11 +251,10 @@ class Sweep:
             changed=self.tally.changed + len(due),
             kept=self.tally.kept + len(planned) - len(due),
         )
-        await self._finish_page(failures)
+        await self._report_page()
 
     async def _finish_page(self, failures: Sequence[FailedObject]) -> None:
-        del failures
-        await self._report_page()
+        """Does what must be done before the cursor passes a page."""
 
     async def _copy_all(self, due: Sequence[Mismatch]) -> tuple[list[RemoteObject], set[str], list[FailedObject]]:
         """Returns the objects whose contents were sent, the keys that the source no longer has, and the failures."""
@@ -262,7 +265,8 @@ class Sweep:
         async def copy_object(item: Mismatch) -> None:
             if (wanted := item.source) is not None and not item.is_unsure:
                 act = partial(self._copy, wanted, item)
-                outcomes[item.key] = await self._run_with_retries(item.key, act, wanted.etag)
+                async with self._large if wanted.size > SMALL_BYTES_MAX else nullcontext():
+                    outcomes[item.key] = await self._run_with_retries(item.key, act, wanted.etag)
 
         await self._window.run(due, copy_object)
         sent = [item.source for item in due if item.source and outcomes[item.key] is True and item.tags is None]
@@ -289,17 +293,16 @@ class Sweep:
     async def _find_bad_copies(self, sent: Sequence[RemoteObject]) -> set[str]:
         """Returns the keys of the copies that are missing from the target or have the wrong size."""
         listed = await self._find_in_target(sent) if sent else {}
-        lost = set()
-        for entry in sent:
-            try:
-                copy = listed.get(entry.key) or await self._target.find(entry.key)
-            except DwError as error:  # a copy that is neither listed nor readable must not block a mirror
-                if not self._is_mirror or is_outage(error):
-                    raise
-                copy = None
-            if copy is None or copy.size != entry.size:
-                lost.add(entry.key)
-        return lost
+        return {entry.key for entry in sent if not await self._is_stored(entry, listed.get(entry.key))}
+
+    async def _is_stored(self, sent: RemoteObject, listed: RemoteObject | None) -> bool:
+        try:
+            copy = listed or await self._target.find(sent.key)
+        except DwError as error:  # a copy that is neither listed nor readable must not block a mirror
+            if not self._is_mirror or is_outage(error):
+                raise
+            return False
+        return copy is not None and copy.size == sent.size
 
     async def _find_still_listed(self, keys: set[str]) -> set[str]:
         """Returns those of `keys` that the source still lists, and that therefore were not really deleted."""
@@ -325,11 +328,10 @@ class Sweep:
         return await comparison.find_mismatches([(entry, listed.get(entry.key)) for entry in page])
 
     async def _copy(self, wanted: RemoteObject, due: Mismatch) -> bool:
-        async with self._large if wanted.size > SMALL_BYTES_MAX else nullcontext():
-            if due.target is not None and due.tags is not None and not due.lacks_encryption:
-                await self._copier.retag(wanted, due.target, due.tags)
-            else:
-                await self._copier.copy(wanted, due.target)
+        if due.target is not None and due.tags is not None and not due.lacks_encryption:
+            await self._copier.retag(wanted, due.target, due.tags)
+        else:
+            await self._copier.copy(wanted, due.target)
         return True
 
     async def _run_with_retries(
@@ -399,8 +401,8 @@ class Sweep:
         if uploads == self._told:
             await self._job.report(done=done, blocker=self._describe_failures())
             return
-        self._told = uploads
-        await self._job.report(done=done, cursor=self._cursor(self.tally.with_uploads(uploads)), flush=True)
+        self._told, self.tally = uploads, self.tally.with_uploads(uploads)
+        await self._job.report(done=done, cursor=self._cursor(self.tally), flush=True)
 
 
 def empty_source_error() -> SafetyRefused:

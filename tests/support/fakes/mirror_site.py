@@ -78,9 +78,10 @@ async def prune(source, target):
     arguments = {**PAIR, "every": "10", "delete": "yes"}
     history = TargetHistory(accepted_ms=2**62)
     ledger = Mock(load_history=AsyncMock(return_value=history), finish_page=AsyncMock(), encode_cursor=lambda _: b"")
+    ledger.tally, ledger.uploads = SweepProgress(), {}
     ledger.find_objection = AsyncMock(return_value="")
     job = SoloJob(JobPlan(steps=("follow",)), arguments)
-    sweep = MirrorSweep(job, (source, target), SweepProgress(), read_spec(arguments), ledger=ledger, rate=None)
+    sweep = MirrorSweep(job, (source, target), read_spec(arguments), ledger=ledger, rate=None)
     await sweep.prune()
     return sweep.tally
 

@@ -1,0 +1,178 @@
+"""Changes go on beside a mirror's large objects, and neither its cursor nor its lag passes an unfinished one."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import defaultdict
+from contextlib import asynccontextmanager, suppress
+
+import pytest
+
+from dwd.base.errors import PermissionDenied
+from dwd.base.units import MIB
+from dwd.objects.transfer import background_copies, follower
+from dwd.objects.transfer.background_copies import AT_ONCE, Lane
+from dwd.objects.transfer.core.progress import decode_status
+from tests.support.fakes.mirror_site import MirrorSite
+from tests.support.fakes.two_sides import held
+from tests.support.fakes.waiting import until
+
+LARGE, OTHER = bytes(MIB + 1), b"\1" * (MIB + 1)
+
+
+class SlowSite(MirrorSite):
+    """A site whose uploads of large objects wait for the gates of their keys."""
+
+    def __init__(self, monkeypatch) -> None:
+        super().__init__(delete="yes", every="604800")
+        self.gates, self.begun, self.refused = defaultdict(asyncio.Event), [], set()
+        self.rounds, put, read = 0, self.target.put, self.sides.feed.read
+
+        async def put_slowly(key, body, **more):
+            if body.length > MIB:
+                self.begun.append(key)
+                await self.gates[key].wait()
+            if key in self.refused:
+                raise PermissionDenied("remote.denied", "no")
+            return await put(key, body, **more)
+
+        async def count_round(positions):
+            self.rounds += 1
+            return await read(positions)
+
+        monkeypatch.setattr(self.target, "put", put_slowly)
+        monkeypatch.setattr(self.sides.feed, "read", count_round)
+        monkeypatch.setattr(follower, "POLL_SECONDS", 0.001)
+
+    @asynccontextmanager
+    async def running(self):
+        """Runs the mirror, and ends it as an error would. The next run does not begin with a check."""
+        self.job.wait = lambda _seconds: asyncio.sleep(0.001)
+        self.task = asyncio.create_task(self.kind.run(self.job))  # noqa: TID251 - awaited below
+        try:
+            await self.settle()
+            yield
+        finally:
+            self.task.cancel()
+            with suppress(asyncio.CancelledError):
+                await self.task
+
+    async def settle(self, seconds: float = 60) -> None:
+        """Lets time pass, and the mirror save and report what it then knows."""
+        for _ in range(2):
+            self.advance(seconds / 2)
+            await until(lambda wanted=self.rounds + 5: self.rounds >= wanted or self.task.done())
+
+    async def change(self, objects) -> None:
+        await self.write(self.source, objects)
+        await self.settle()
+
+    async def finish(self, *keys: str) -> None:
+        for key in keys:
+            self.gates[key].set()
+        await self.settle()
+
+    def read_lag(self) -> float | None:
+        return self.status().following.lag_seconds(self.clock.unix_ms())
+
+
+@pytest.fixture
+async def site(monkeypatch) -> SlowSite:
+    created = SlowSite(monkeypatch)
+    await created.sides.open()
+    await created.write(created.source, {"a": b"old", "b": b"old"})
+    return created
+
+
+async def test_changes_overtake_a_large_one_whose_age_is_the_lag(site) -> None:
+    async with site.running():
+        await site.change({"first": LARGE})
+        await site.delete(site.source, "b")
+        await site.change({"a": b"new", "second": LARGE})
+        assert await held(site.target) == {"a": b"new"}
+        assert site.read_lag() >= 130
+        await site.finish("first")
+        assert 120 <= site.read_lag() <= 130
+        await site.finish("second")
+        assert (site.read_lag(), await site.differences(), site.status().following.tally.copied) == (0, {}, 5)
+
+
+async def test_changes_overtake_the_large_objects_of_a_check_whose_cursor_waits(site) -> None:
+    keys = [f"large {number}" for number in range(AT_ONCE[Lane.CHECK] + 1)]
+    await site.write(site.source, dict.fromkeys(keys, LARGE))
+    async with site.running():
+        site.gates["photo"].set()
+        await site.change({"a": b"new", "photo": LARGE})
+        assert await held(site.target) == {"a": b"new", "b": b"old", "photo": LARGE}
+        assert (decode_status(site.job.cursor).tally.after, site.read_lag()) == ("", None)
+        await site.finish(*keys)
+        assert (site.status().health, await site.differences()) == ("in sync", {})
+
+
+@pytest.mark.parametrize("last", [b"small", OTHER, None], ids=["small", "large", "deleted"])
+async def test_change_of_a_key_in_flight_follows_its_copy(site, last) -> None:
+    async with site.running():
+        await site.change({"a": LARGE})
+        await (site.change({"a": last}) if last else site.delete(site.source, "a"))
+        await site.settle()
+        assert (site.begun, (await held(site.target))["a"]) == (["a"], b"old")
+        await site.finish("a")
+        assert (site.status().health, (await held(site.target)).get("a"), site.read_lag()) == ("in sync", last, 0)
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+async def test_next_run_repeats_an_unfinished_copy_without_a_check(site, has_failed) -> None:
+    async with site.running():
+        checked_ms = site.status().checked_ms
+        if has_failed:
+            site.refused.add("a")
+            await site.finish("a")
+        await site.change({"a": LARGE})
+        site.refused.clear()
+        site.gates["a"].clear()
+        await site.change({"b": b"new"})
+        await site.settle(1_200)
+    async with site.running():
+        await site.finish("a")
+        assert (await site.differences(), site.status().health, site.status().checked_ms) == ({}, "in sync", checked_ms)
+
+
+async def test_waiting_copy_gives_way_to_a_change_and_to_a_foreign_edit(site, monkeypatch) -> None:
+    monkeypatch.setitem(AT_ONCE, Lane.MEDIUM_CHANGE, 1)
+    async with site.running():
+        await site.change({"first": LARGE})
+        await site.change({"a": LARGE, "b": LARGE, "c": LARGE})
+        await site.target.set_tags("b", {"scan": "clean"})
+        await site.change({"a": b"small", "c": OTHER})
+        assert (await held(site.target))["a"] == b"small"
+        await site.finish("first", "b")
+        assert (site.begun, site.status().health) == (["first", "c"], "foreign writes")
+        assert await site.differences() == {"b": "changed_both", "c": "missing"}
+
+
+async def test_replaced_waiting_copy_keeps_its_age(site, monkeypatch) -> None:
+    monkeypatch.setitem(AT_ONCE, Lane.MEDIUM_CHANGE, 1)
+    async with site.running():
+        for objects in ({"first": LARGE}, {"a": LARGE}, {"a": OTHER}):
+            await site.change(objects)
+        await site.finish("first")
+        assert site.read_lag() >= 190
+
+
+async def test_mirror_reads_no_changes_while_too_many_copies_are_unfinished(site, monkeypatch) -> None:
+    monkeypatch.setattr(background_copies, "COPIES_MAX", 1)
+    async with site.running():
+        await site.write(site.source, {"first": LARGE})
+        await until(lambda: site.begun)
+        rounds, waited = site.rounds, asyncio.Event()
+
+        async def note_wait(_seconds) -> None:
+            waited.set()
+            await asyncio.sleep(0.001)
+
+        site.job.wait = note_wait
+        await waited.wait()
+        assert site.rounds == rounds
+        await site.write(site.source, {"a": b"new"})
+        await site.finish("first")
+        assert await site.differences() == {}
