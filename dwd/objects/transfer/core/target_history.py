@@ -114,7 +114,7 @@ class TargetHistory:
         if original is not None and read_mark(copy) == original.modified_unix_ms:
             digests = compute_digests(build_copy_headers(original, modified_unix_ms=original.modified_unix_ms))
         headers = {name: digest for name, digest in digests.items() if name != TAGS}
-        return {**headers, TAGS: ""} if self.has_compared_metadata else headers
+        return {**headers, TAGS: ""} if self.digests_from_ms and self.has_compared_metadata else headers
 
     def judge_edit(self, source: RemoteObject | None, copy: RemoteObject) -> DifferenceKind | None:
         """Returns the kind of an edit in a copy that differs from `source`, or None if the mirror may discard it."""
