@@ -97,7 +97,8 @@ def test_mirror_creates_replaces_and_deletes(sides: Sides) -> None:
     for key in ("a/block", "in parts", "surplus"):
         sides.there.put_object(Bucket="back", Key=key, Body=b"stale")
     objects = fill(sides.here, "back")
-    sides.do("bucket", "mirror", "back", "s3://back", "--remote", "far", "--every", "1h", "--delete", "--yes")
+    options = ("--every", "1h", "--delete", "--yes", *(["--no-tags"] if sides.server.name == "garage" else []))
+    sides.do("bucket", "mirror", "back", "s3://back", "--remote", "far", *options)
     (mirror,) = until(
         "it has looked", lambda: [m for m in sides.do("bucket", "mirrors")["mirrors"] if m["next_unix_ms"]]
     )
