@@ -384,8 +384,11 @@ class ControlView:
         return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
 
     def find_record(self, path: str) -> RecordRow | None:
-        load = partial(records.find_record, path=path)
-        return self._single_records.get(path, self._versions[Part.RECORDS], lambda: self._read(load))
+        return self._single_records.get(path, self._versions[Part.RECORDS], lambda: self.read_record(path))
+
+    def read_record(self, path: str) -> RecordRow | None:
+        """Reads a record without the cache, which is cleared only a moment after other reads can see a commit."""
+        return self._read(partial(records.find_record, path=path))
 
     def list_record_paths(self, prefix: str) -> list[str]:
         return self._read(partial(records.list_paths, prefix=prefix))

@@ -118,7 +118,9 @@ def list_identities(view: ControlView) -> list[tuple[str, int]]:
 
 
 def find_record(view: ControlView, name: str, created: int) -> DeletedBucket | None:
-    row = view.find_record(f"{KIND}/{name}/{created}")
+    """Returns the bucket's record. It is stored with the bucket's removal, so a cache may lack it just afterward."""
+    path = f"{KIND}/{name}/{created}"
+    row = view.find_record(path) if exists(view, name, created) else view.read_record(path)
     return None if row is None else from_json(DeletedBucket, row.body)
 
 

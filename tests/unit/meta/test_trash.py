@@ -335,6 +335,16 @@ async def test_deleted_bucket_returns_with_settings_too_large_for_one_command(st
 
 
 @story
+async def test_trash_stays_when_expiry_sees_its_bucket_gone_before_the_cache_of_records_is_cleared(store):
+    keep_deleted_buckets(store.site.context)
+    await put_and_delete(store, "k")
+    await store.objects.delete_bucket(USER, BUCKET, deadline=store.site.soon())
+    with patch.object(store.meta.view._single_records, "get", return_value=None):
+        await expire_after(store, 0)
+    assert sum(total.entries for total in await trash(store).totals(BUCKET)) == len(ALL_SIZES)
+
+
+@story
 async def test_key_of_a_deleted_bucket_goes_with_its_last_entry(store):
     keep_deleted_buckets(store.site.context)
     await put_and_delete(store, "k")
