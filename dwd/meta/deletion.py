@@ -15,7 +15,7 @@ deletes the bucket. An error from either kind undoes the deletion.
   control group, and then wait while the bucket is DELETING. If it registers before the second run, the checks see it.
   Otherwise it sees the DELETING state, and waits for the outcome.
 * `finalizers` run once the bucket is sealed and empty. They may return records that outlast the bucket, which the
-  command that removes it stores.
+  command that removes it stores. The records are stored earlier if unfinished uploads must be aborted.
 """
 
 from __future__ import annotations
@@ -97,8 +97,9 @@ async def delete_bucket(
     if (refusal := _find_refusal(name, sealed)) is not None:
         await _cancel_deletion(steps, name, epoch, deadline)
         raise refusal
-    records = await _run_hooks(steps, row, finalizers, deadline)
-    if any(receipt.size for receipt in sealed):  # the number of unfinished uploads
+    has_uploads = any(receipt.size for receipt in sealed)
+    records = await _run_hooks(steps, row, finalizers, deadline, store_now=has_uploads)
+    if has_uploads:  # aborting them cannot be undone, so no record may be refused afterward
         for group in steps.holders(name):
             await _abort_uploads(steps, group, name, epoch, deadline)
     try:
@@ -108,11 +109,17 @@ async def delete_bucket(
         raise
 
 
-async def _run_hooks(steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadline: float) -> tuple[SetRecord, ...]:
+async def _run_hooks(
+    steps: Steps, row: BucketRow, hooks: Sequence[Hook], deadline: float, *, store_now: bool = False
+) -> tuple[SetRecord, ...]:
+    """Returns the hooks' records that are still to be stored. An error undoes the deletion."""
     try:
         if hooks:
             await steps.refresh_view(deadline=deadline)
-        return tuple([record for hook in hooks for record in await hook(row, deadline) or ()])
+        records = [record for hook in hooks for record in await hook(row, deadline) or ()]
+        while store_now and records:
+            await steps.control(records.pop(0), deadline=deadline)
+        return tuple(records)
     except DwError as error:
         if not isinstance(error, WrongShard):
             await _cancel_deletion(steps, row.name, row.epoch, deadline + UNDO_SECONDS)

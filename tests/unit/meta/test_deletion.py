@@ -192,6 +192,25 @@ async def test_records_of_a_finalizer_are_stored_with_the_removal_or_the_bucket_
     assert [row.body for row in control.ask(ListRecords(prefix="kept/")).records] == [b"2"]
 
 
+async def test_uploads_stay_when_the_records_of_a_finalizer_are_refused(steps: Steps) -> None:
+    control, shard = steps.groups[CONTROL_GROUP], steps.groups[GroupId(2)]
+    for version in range(OLDEST + 1, NEWEST + 1):
+        control.send(SetVersion(version=version))
+    shard.send(CreateUpload(bucket="b", key="k", bucket_epoch=steps.epoch(), upload="a" * 32))
+    records = [SetRecord(path="kept/b", body=b"1", expected=7)]
+
+    async def keep(_row: BucketRow, _deadline: float) -> list[SetRecord]:
+        return records
+
+    with pytest.raises(Conflict, match="kept/b"):
+        await delete_bucket(steps, "b", deadline=0, finalizers=[keep])
+    assert steps.row().state is BucketState.ACTIVE
+    assert shard.ask(ListUploads(bucket="b")).uploads
+    records[0] = SetRecord(path="kept/b", body=b"2")
+    await delete_bucket(steps, "b", deadline=0, finalizers=[keep])
+    assert [row.body for row in control.ask(ListRecords(prefix="kept/")).records] == [b"2"]
+
+
 async def test_uploads_go_with_their_bucket(steps: Steps) -> None:
     shard = steps.groups[GroupId(2)]
     shard.send(CreateUpload(bucket="b", key="k", bucket_epoch=steps.epoch(), upload="a" * 32))
