@@ -36,7 +36,7 @@ OWN_KINDS = (
             ),
             "audit.shortage": DERIVED,
             "audit.compared_level": DERIVED,
-            **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root"), _OWN_LOG),
+            **dict.fromkeys(("trail-key", "trail-group", "audit.foreign_root", "audit.copy"), _OWN_LOG),
         },
     ),
 )

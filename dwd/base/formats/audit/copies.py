@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dwd.base.frozen import frozen
 
-COPIES = "audit.copy/"
+KIND = "audit.copy"
+COPIES = f"{KIND}/"
 """The folder of the control group's records that holds the copies. Only uncached reads see a new one."""
 
 

@@ -2,16 +2,17 @@
 
 The command that makes the change also stores a copy of the request's audit record, in the control group. The record is
 then as durable as the change, and reaches the log in the node's next batch. The node deletes the copy after that. If it
-crashes first, the leader of the audit log finds the copy, and appends it unless the log has the record.
+crashes first, the leader of the audit log finds the copy, and appends it unless the log has the record. It does the
+same when a request fails after its command was committed, because the record of the failure does not show the change.
 
-Invariant: a copy is deleted only after the audit log has its request's record, or a notice of the loss.
+Invariant: a copy is deleted only after the audit log has a record of its change, or a notice of the loss.
 Hazard: a record appears twice if its node spooled it, and then stayed away for longer than ORPHAN_SECONDS.
 """
 
 from __future__ import annotations
 
 from dwd.base.clock import Clock
-from dwd.base.formats.audit.copies import COPIES, AuditCopy
+from dwd.base.formats.audit.copies import COPIES, KIND, AuditCopy
 from dwd.base.formats.audit.events import Outcome, decode_event, encode_event
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
@@ -25,7 +26,7 @@ from dwd.net.middleware.request import Audit, Interface, Request
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 COPIES_MAX = 2_000
-"""The most copies that wait for this node to delete them. Further requests wait for the audit log."""
+"""With this many copies in the cluster, or in this node's queue for deletion, requests wait for the audit log."""
 ORPHAN_SECONDS = 30.0
 """How long the leader leaves a copy to the node that made it."""
 RECOVERED_AT_ONCE = 100
@@ -51,14 +52,14 @@ class AuditCopies:
         """Returns the record that the request has if it succeeds now, or None if it must wait for the log."""
         if request.door is not Interface.S3 or request.audit is Audit.STRICT or request.canary or request.recorded:
             return None
-        if len(self._queued) >= COPIES_MAX or not self._recorder.available():
+        if not self._recorder.available() or max(len(self._queued), self._meta.view.count_records(KIND)) >= COPIES_MAX:
             return None
         name = request.audit_copy.name if request.audit_copy else f"{self._meta.random_id():016x}"
         return AuditCopy(name=name, event=encode_event(build_audit_event(request, Outcome.OK, self._clock.unix_ms())))
 
     def observe(self, request: Request) -> None:
-        """Notes a finished request. `RequestAuditor` must observe it first."""
-        if request.audit_copy:
+        """Queues the copy of a successful request for deletion. `RequestAuditor` must observe the request first."""
+        if request.audit_copy and not request.code:
             self._queued.append(COPIES + request.audit_copy.name)
 
     async def work(self) -> Progress:

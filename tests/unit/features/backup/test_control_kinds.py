@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 import dwd
+from dwd.base.formats.audit import copies
 from dwd.features.alerting.engine import store
 from dwd.features.backup.saved_kinds import collect_record_rules, collect_table_rules
 from dwd.features.intrusion.store import ALLOWED
@@ -23,6 +24,7 @@ USES = re.compile(r"\b(?:Sealed)?Records(?:\[\w+\])?\(|\bSetRecord\(|\.records\(
 UNKNOWN = "?"
 INDIRECT = {
     "dwd.features.alerting.engine.store": {f"{store.OPEN}{table}" for table in store._TABLES},
+    "dwd.features.audit.recording.copies": {copies.KIND},
     "dwd.features.intrusion.store": {*ALLOWED, "security.lockout", "security.familiar"},
     "dwd.features.diagnosis.api.measurer": set(),  # it removes a record that never exists
     "dwd.features.compliance.enforcement.verified_records": set(),
@@ -31,6 +33,7 @@ INDIRECT = {
     "dwd.meta.records": set(),
     "dwd.meta.replicated.records": {"replicated"},
     "dwd.meta.replicated.release_1_4": {"key.deleted"},
+    "dwd.objects.trash": {"trash.configuration"},
 }
 """The modules that compute their paths, each with the kinds that only it knows."""
 HOW = "declare these in a Kind of their feature, or in dwd/api/admin/kinds/built_in.py"

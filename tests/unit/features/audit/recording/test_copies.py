@@ -8,9 +8,10 @@ from unittest.mock import patch
 import pytest
 
 from dwd.base import gates
-from dwd.base.errors import AlreadyExists
+from dwd.base.errors import AlreadyExists, OutcomeUnknown, Unavailable
 from dwd.base.formats.audit.copies import COPIES, AuditCopy
 from dwd.base.formats.audit.events import Outcome
+from dwd.features.audit.recording import copies
 from dwd.features.audit.recording.copies import ORPHAN_SECONDS, AuditCopies
 from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
@@ -56,7 +57,7 @@ class Daemon:
         with bind_request(self.middleware, request):
             try:
                 await self.meta.control(CreateBucket(name="b", owner="u", profile="none"), deadline=soon())
-            except AlreadyExists as error:
+            except (AlreadyExists, OutcomeUnknown) as error:
                 request.fail(error)
         return request
 
@@ -70,6 +71,13 @@ class Daemon:
     async def read_events(self):
         await self.node.reader.head(fresh=True)
         return [record.act for record in (await self.node.reader.query(Query(action="s3:CreateBucket"))).records]
+
+    async def recover_outcomes(self):
+        await self.copies.work()
+        self.clock.skipped_seconds += ORPHAN_SECONDS
+        await self.copies.work()
+        assert self.count_copies() == 0
+        return [event.outcome for event in await self.read_events()]
 
     def count_copies(self):
         return len(self.meta.view.list_record_paths(COPIES))
@@ -112,6 +120,39 @@ async def test_request_waits_for_the_log_when_its_record_differs_from_the_copy(t
             record_audit_change("tags", "", "a=b")
         assert await daemon.answer(request)
         assert [event.after for event in await daemon.read_events()] == ["tags=a=b"]
+
+
+async def test_change_is_logged_when_its_request_fails_after_the_commit(tmp_path):
+    async with run_daemon(tmp_path) as daemon:
+        request = await daemon.create_bucket()
+        request.fail(Unavailable("test.shard", "a shard was not told"))
+        await daemon.answer(request)
+        assert await daemon.recover_outcomes() == [Outcome.FAILED, Outcome.OK]
+
+
+@pytest.mark.parametrize("is_applied", [False, True])
+async def test_log_says_what_became_of_a_command_with_an_unknown_outcome(tmp_path, is_applied):
+    async with run_daemon(tmp_path) as daemon:
+        propose = daemon.meta._proposer.propose
+
+        async def lose_answer(group, command, **options):
+            if not isinstance(command, CreateBucket):
+                return await propose(group, command, **options)
+            if is_applied:
+                await propose(group, command, **options)
+            raise OutcomeUnknown("meta.outcome_unknown", "the answer was lost")
+
+        with patch.object(daemon.meta._proposer, "propose", lose_answer):
+            await daemon.answer(await daemon.create_bucket())
+        assert await daemon.recover_outcomes() == ([Outcome.FAILED, Outcome.OK] if is_applied else [Outcome.FAILED])
+
+
+async def test_request_waits_for_the_log_when_others_have_left_too_many_copies(tmp_path, monkeypatch):
+    monkeypatch.setattr(copies, "COPIES_MAX", 1)
+    async with run_daemon(tmp_path) as daemon:
+        await daemon.meta.control(SetRecord(path=f"{COPIES}other", body=b"x"), deadline=soon())
+        assert await daemon.answer(await daemon.create_bucket())
+        assert daemon.count_copies() == 1
 
 
 async def test_strict_and_refused_changes_leave_no_copy(tmp_path):
