@@ -6,7 +6,7 @@ from dwd.meta.core.control import keys, quotas
 from dwd.meta.core.control import read as control_read
 from dwd.meta.core.migrations.catalogue import MIGRATIONS
 from dwd.meta.core.migrations.migration import ROWS, Walk
-from dwd.meta.core.shard import objects, read_changes
+from dwd.meta.core.shard import objects, read_changes, read_objects
 from dwd.meta.core.shard.bundles import read as bundles
 from dwd.meta.core.shard.changelog import read as changelog
 from dwd.meta.core.shard.changelog import recorder
@@ -73,8 +73,9 @@ BY_FUNCTION: dict[str, Samples] = {
     "shard.resharding.trim._Ends.step": {"self": _ENDS},
     "shard.resharding.trim._Walk.step": {"self": _WALKS},
     "shard.resharding.trim._delete": {"table": ["versions"], "primary_key": ["bucket, key, stamp"]},
+    "shard.read_objects._find": {"extra": ["", read_objects._INLINE_DATA]},
     "shard.restore.read.read_known_keys": {"len(ordered)": [2]},
     "shard.restore.read._find_keys": {"statement": [restore._VERSIONED, restore._TOUCHED]},
     "shard.strong.bucket_configs.set_flag": {"command.mark.name": ["DOUBTED"]},
-    "shard.versions.select_version_row": {"columns": [objects.VERSION_COLUMNS]},
+    "shard.versions.select_version_row": {"columns": [objects.VERSION_COLUMNS + read_objects._INLINE_DATA]},
 }
