@@ -55,7 +55,6 @@ class Access:
 
 
 READ = Access(roles=EVERYBODY)
-LIST_OBJECTS = Access(roles=EVERYBODY, effect=Effect.LIST)
 
 
 def decode_access(option: Mapping[str, Any]) -> Access:

@@ -2,8 +2,8 @@
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.api.admin.points import CLUSTER_STATUS
-from dwd.api.plugins.access import ADMINS, LIST_OBJECTS, READ, RUNNING
-from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
+from dwd.api.plugins.access import ADMINS, RUNNING
+from dwd.api.plugins.feature import Feature, JobSpec, WorkerSpec, declare_service, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
@@ -21,14 +21,7 @@ OWN_KINDS = (
 FEATURE = Feature(
     name="trash",
     needs=("alerting",),
-    services=(
-        Service(
-            name="Trash",
-            proto="trash",
-            build="dwd.features.trash.api:TrashServicer",
-            access={"ListTrashBuckets": READ, "ListTrashEntries": LIST_OBJECTS},
-        ),
-    ),
+    services=(declare_service("Trash", "dwd.features.trash.api:TrashServicer"),),
     jobs=(
         JobSpec("trash.erase", ADMINS, "dwd.features.trash.erase_job:job_kinds"),
         JobSpec("trash.purge", ADMINS, "dwd.features.trash.purge_job:job_kinds", costly_plan=True),

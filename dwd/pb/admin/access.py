@@ -490,8 +490,11 @@ SERVICES: dict[str, tuple[str, dict[str, dict[str, Any]]]] = {
         'TellTraffic': {'nodes': True},
     }),
     'Trash': ('trash', {
+        'ListTrashBuckets': {'roles': ['EVERY_ROLE']},
+        'ListTrashEntries': {'effect': 'LIST', 'roles': ['EVERY_ROLE']},
     }),
     'Undo': ('undo', {
+        'ListUndoKeys': {'effect': 'LIST', 'roles': ['ADMIN']},
     }),
     'Upgrades': ('upgrades', {
         'CheckUpgrade': {'effect': 'INSPECT', 'roles': ['ADMIN', 'OPERATOR']},

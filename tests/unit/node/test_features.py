@@ -11,7 +11,7 @@ import pytest
 
 import dwd.features
 from dwd.api.plugins import registry
-from dwd.api.plugins.feature import Feature, WorkerSpec
+from dwd.api.plugins.feature import Feature, WorkerSpec, declare_service
 from dwd.base.errors import InvariantViolation, Unavailable
 from dwd.node.feature_host import LazyWorker
 from dwd.node.features import FEATURES
@@ -33,6 +33,12 @@ def test_every_reference_resolves(feature):
     assert all(lazy.load_now(one.reference) for one in feature.extensions)
     for service in feature.services:
         assert set(service.access) == set(registry.service_descriptor(service.name).methods_by_name)
+
+
+@pytest.mark.parametrize("feature", registry.REGISTERED.values(), ids=registry.REGISTERED)
+def test_every_service_takes_its_rights_from_its_proto_file(feature):
+    for service in feature.services:
+        assert service == declare_service(service.name, service.build, builds=service.builds)
 
 
 @pytest.mark.parametrize(

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/trash.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"(\n\x17ListTrashBucketsRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\"\x98\x01\n\x0fTrashBucketInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x11\n\tbucket_id\x18\x02 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x03 \x01(\x04\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x16\n\x0eoldest_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0f\x64\x65leted_unix_ms\x18\x06 \x01(\x03\x12\x12\n\ndeleted_by\x18\x07 \x01(\t\"s\n\x15ListTrashBucketsReply\x12.\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1d.dwd.admin.v1.TrashBucketInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\x12\x16\n\x0eperiod_seconds\x18\x03 \x01(\r\"\x96\x01\n\x17ListTrashEntriesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x65xact\x18\x03 \x01(\x08\x12\r\n\x05since\x18\x04 \x01(\t\x12\x11\n\tbucket_id\x18\x05 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\x12\x0c\n\x04plan\x18\x08 \x01(\x08\"\xdc\x01\n\x0eTrashEntryInfo\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0e\n\x06marker\x18\x06 \x01(\x08\x12\x18\n\x10modified_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0fremoved_unix_ms\x18\x08 \x01(\x03\x12\r\n\x05\x63\x61use\x18\t \x01(\t\x12\x0c\n\x04user\x18\n \x01(\t\x12\x12\n\naccess_key\x18\x0b \x01(\t\x12\x10\n\x08restored\x18\x0c \x01(\x08\"V\n\x0cRestoreOffer\x12\x15\n\rsince_unix_ms\x18\x01 \x01(\x03\x12\x0f\n\x07objects\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x10\n\x08is_whole\x18\x04 \x01(\x08\"\xa7\x01\n\x15ListTrashEntriesReply\x12-\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.TrashEntryInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\x12\x11\n\tbucket_id\x18\x03 \x01(\t\x12\x0c\n\x04note\x18\x04 \x01(\t\x12*\n\x06offers\x18\x05 \x03(\x0b\x32\x1a.dwd.admin.v1.RestoreOffer2\x87\x02\n\x05Trash\x12u\n\x10ListTrashBuckets\x12%.dwd.admin.v1.ListTrashBucketsRequest\x1a#.dwd.admin.v1.ListTrashBucketsReply\"\x15\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/trash\x12\x86\x01\n\x10ListTrashEntries\x12%.dwd.admin.v1.ListTrashEntriesRequest\x1a#.dwd.admin.v1.ListTrashEntriesReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/buckets/{bucket}/trashb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18\x64wd/admin/v1/trash.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"(\n\x17ListTrashBucketsRequest\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\t\"\x98\x01\n\x0fTrashBucketInfo\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x11\n\tbucket_id\x18\x02 \x01(\t\x12\x0f\n\x07\x65ntries\x18\x03 \x01(\x04\x12\x0c\n\x04size\x18\x04 \x01(\x04\x12\x16\n\x0eoldest_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0f\x64\x65leted_unix_ms\x18\x06 \x01(\x03\x12\x12\n\ndeleted_by\x18\x07 \x01(\t\"s\n\x15ListTrashBucketsReply\x12.\n\x07\x62uckets\x18\x01 \x03(\x0b\x32\x1d.dwd.admin.v1.TrashBucketInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\x12\x16\n\x0eperiod_seconds\x18\x03 \x01(\r\"\x96\x01\n\x17ListTrashEntriesRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\r\n\x05\x65xact\x18\x03 \x01(\x08\x12\r\n\x05since\x18\x04 \x01(\t\x12\x11\n\tbucket_id\x18\x05 \x01(\t\x12\r\n\x05\x61\x66ter\x18\x06 \x01(\t\x12\r\n\x05limit\x18\x07 \x01(\r\x12\x0c\n\x04plan\x18\x08 \x01(\x08\"\xdc\x01\n\x0eTrashEntryInfo\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\n\n\x02id\x18\x02 \x01(\t\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x0c\n\x04\x65tag\x18\x04 \x01(\t\x12\x0f\n\x07version\x18\x05 \x01(\t\x12\x0e\n\x06marker\x18\x06 \x01(\x08\x12\x18\n\x10modified_unix_ms\x18\x07 \x01(\x03\x12\x17\n\x0fremoved_unix_ms\x18\x08 \x01(\x03\x12\r\n\x05\x63\x61use\x18\t \x01(\t\x12\x0c\n\x04user\x18\n \x01(\t\x12\x12\n\naccess_key\x18\x0b \x01(\t\x12\x10\n\x08restored\x18\x0c \x01(\x08\"V\n\x0cRestoreOffer\x12\x15\n\rsince_unix_ms\x18\x01 \x01(\x03\x12\x0f\n\x07objects\x18\x02 \x01(\x04\x12\x0c\n\x04size\x18\x03 \x01(\x04\x12\x10\n\x08is_whole\x18\x04 \x01(\x08\"\xa7\x01\n\x15ListTrashEntriesReply\x12-\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x1c.dwd.admin.v1.TrashEntryInfo\x12\x12\n\nnext_after\x18\x02 \x01(\t\x12\x11\n\tbucket_id\x18\x03 \x01(\t\x12\x0c\n\x04note\x18\x04 \x01(\t\x12*\n\x06offers\x18\x05 \x03(\x0b\x32\x1a.dwd.admin.v1.RestoreOffer2\x97\x02\n\x05Trash\x12|\n\x10ListTrashBuckets\x12%.dwd.admin.v1.ListTrashBucketsRequest\x1a#.dwd.admin.v1.ListTrashBucketsReply\"\x1c\x8a\xb5\x18\x03\n\x01\x01\x82\xd3\xe4\x93\x02\x0f\x12\r/api/v1/trash\x12\x8f\x01\n\x10ListTrashEntries\x12%.dwd.admin.v1.ListTrashEntriesRequest\x1a#.dwd.admin.v1.ListTrashEntriesReply\"/\x8a\xb5\x18\x05\n\x01\x01(\x02\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/buckets/{bucket}/trashb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,23 +34,23 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.trash_pb2', _g
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_TRASH'].methods_by_name['ListTrashBuckets']._loaded_options = None
-  _globals['_TRASH'].methods_by_name['ListTrashBuckets']._serialized_options = b'\202\323\344\223\002\017\022\r/api/v1/trash'
+  _globals['_TRASH'].methods_by_name['ListTrashBuckets']._serialized_options = b'\212\265\030\003\n\001\001\202\323\344\223\002\017\022\r/api/v1/trash'
   _globals['_TRASH'].methods_by_name['ListTrashEntries']._loaded_options = None
-  _globals['_TRASH'].methods_by_name['ListTrashEntries']._serialized_options = b'\202\323\344\223\002 \022\036/api/v1/buckets/{bucket}/trash'
-  _globals['_LISTTRASHBUCKETSREQUEST']._serialized_start=72
-  _globals['_LISTTRASHBUCKETSREQUEST']._serialized_end=112
-  _globals['_TRASHBUCKETINFO']._serialized_start=115
-  _globals['_TRASHBUCKETINFO']._serialized_end=267
-  _globals['_LISTTRASHBUCKETSREPLY']._serialized_start=269
-  _globals['_LISTTRASHBUCKETSREPLY']._serialized_end=384
-  _globals['_LISTTRASHENTRIESREQUEST']._serialized_start=387
-  _globals['_LISTTRASHENTRIESREQUEST']._serialized_end=537
-  _globals['_TRASHENTRYINFO']._serialized_start=540
-  _globals['_TRASHENTRYINFO']._serialized_end=760
-  _globals['_RESTOREOFFER']._serialized_start=762
-  _globals['_RESTOREOFFER']._serialized_end=848
-  _globals['_LISTTRASHENTRIESREPLY']._serialized_start=851
-  _globals['_LISTTRASHENTRIESREPLY']._serialized_end=1018
-  _globals['_TRASH']._serialized_start=1021
-  _globals['_TRASH']._serialized_end=1284
+  _globals['_TRASH'].methods_by_name['ListTrashEntries']._serialized_options = b'\212\265\030\005\n\001\001(\002\202\323\344\223\002 \022\036/api/v1/buckets/{bucket}/trash'
+  _globals['_LISTTRASHBUCKETSREQUEST']._serialized_start=100
+  _globals['_LISTTRASHBUCKETSREQUEST']._serialized_end=140
+  _globals['_TRASHBUCKETINFO']._serialized_start=143
+  _globals['_TRASHBUCKETINFO']._serialized_end=295
+  _globals['_LISTTRASHBUCKETSREPLY']._serialized_start=297
+  _globals['_LISTTRASHBUCKETSREPLY']._serialized_end=412
+  _globals['_LISTTRASHENTRIESREQUEST']._serialized_start=415
+  _globals['_LISTTRASHENTRIESREQUEST']._serialized_end=565
+  _globals['_TRASHENTRYINFO']._serialized_start=568
+  _globals['_TRASHENTRYINFO']._serialized_end=788
+  _globals['_RESTOREOFFER']._serialized_start=790
+  _globals['_RESTOREOFFER']._serialized_end=876
+  _globals['_LISTTRASHENTRIESREPLY']._serialized_start=879
+  _globals['_LISTTRASHENTRIESREPLY']._serialized_end=1046
+  _globals['_TRASH']._serialized_start=1049
+  _globals['_TRASH']._serialized_end=1328
 # @@protoc_insertion_point(module_scope)

@@ -22,10 +22,11 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from dwd.pb.admin.v1 import options_pb2 as dwd_dot_admin_dot_v1_dot_options__pb2
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/undo.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xbb\x01\n\x13ListUndoKeysRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x43\n\targuments\x18\x03 \x03(\x0b\x32\x30.dwd.admin.v1.ListUndoKeysRequest.ArgumentsEntry\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\'\n\x07UndoKey\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\"L\n\x11ListUndoKeysReply\x12#\n\x04keys\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.UndoKey\x12\x12\n\nnext_after\x18\x02 \x01(\t2\x8f\x01\n\x04Undo\x12\x86\x01\n\x0cListUndoKeys\x12!.dwd.admin.v1.ListUndoKeysRequest\x1a\x1f.dwd.admin.v1.ListUndoKeysReply\"2\x82\xd3\xe4\x93\x02,\"\'/api/v1/buckets/{bucket}/undo-keys:list:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/undo.proto\x12\x0c\x64wd.admin.v1\x1a\x1a\x64wd/admin/v1/options.proto\x1a\x1cgoogle/api/annotations.proto\"\xbb\x01\n\x13ListUndoKeysRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06prefix\x18\x02 \x01(\t\x12\x43\n\targuments\x18\x03 \x03(\x0b\x32\x30.dwd.admin.v1.ListUndoKeysRequest.ArgumentsEntry\x12\r\n\x05\x61\x66ter\x18\x04 \x01(\t\x1a\x30\n\x0e\x41rgumentsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"\'\n\x07UndoKey\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x0f\n\x07outcome\x18\x02 \x01(\t\"L\n\x11ListUndoKeysReply\x12#\n\x04keys\x18\x01 \x03(\x0b\x32\x15.dwd.admin.v1.UndoKey\x12\x12\n\nnext_after\x18\x02 \x01(\t2\x98\x01\n\x04Undo\x12\x8f\x01\n\x0cListUndoKeys\x12!.dwd.admin.v1.ListUndoKeysRequest\x1a\x1f.dwd.admin.v1.ListUndoKeysReply\";\x8a\xb5\x18\x05\n\x01\x02(\x02\x82\xd3\xe4\x93\x02,\"\'/api/v1/buckets/{bucket}/undo-keys:list:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,15 +36,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._loaded_options = None
   _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._serialized_options = b'8\001'
   _globals['_UNDO'].methods_by_name['ListUndoKeys']._loaded_options = None
-  _globals['_UNDO'].methods_by_name['ListUndoKeys']._serialized_options = b'\202\323\344\223\002,\"\'/api/v1/buckets/{bucket}/undo-keys:list:\001*'
-  _globals['_LISTUNDOKEYSREQUEST']._serialized_start=72
-  _globals['_LISTUNDOKEYSREQUEST']._serialized_end=259
-  _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._serialized_start=211
-  _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._serialized_end=259
-  _globals['_UNDOKEY']._serialized_start=261
-  _globals['_UNDOKEY']._serialized_end=300
-  _globals['_LISTUNDOKEYSREPLY']._serialized_start=302
-  _globals['_LISTUNDOKEYSREPLY']._serialized_end=378
-  _globals['_UNDO']._serialized_start=381
-  _globals['_UNDO']._serialized_end=524
+  _globals['_UNDO'].methods_by_name['ListUndoKeys']._serialized_options = b'\212\265\030\005\n\001\002(\002\202\323\344\223\002,\"\'/api/v1/buckets/{bucket}/undo-keys:list:\001*'
+  _globals['_LISTUNDOKEYSREQUEST']._serialized_start=100
+  _globals['_LISTUNDOKEYSREQUEST']._serialized_end=287
+  _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._serialized_start=239
+  _globals['_LISTUNDOKEYSREQUEST_ARGUMENTSENTRY']._serialized_end=287
+  _globals['_UNDOKEY']._serialized_start=289
+  _globals['_UNDOKEY']._serialized_end=328
+  _globals['_LISTUNDOKEYSREPLY']._serialized_start=330
+  _globals['_LISTUNDOKEYSREPLY']._serialized_end=406
+  _globals['_UNDO']._serialized_start=409
+  _globals['_UNDO']._serialized_end=561
 # @@protoc_insertion_point(module_scope)
