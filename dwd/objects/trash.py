@@ -156,7 +156,6 @@ async def _keep_bucket(context: Context, row: BucketRow, deadline: float) -> lis
         seconds=period.value if period.level is Level.BUCKET else None,
     )
     store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
-    await store.make_room()
     pieces = [
         store.pieces.build_put(
             f"{deleted.record_name}/{zero_padded_name(at)}", Piece(data=encoded[at : at + PIECE_BYTES])

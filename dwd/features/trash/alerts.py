@@ -41,7 +41,8 @@ SHRINKING = Rule(
     summary="The trash of bucket {bucket} is dropping recent deletions to free space",
     meaning=(
         "A disk is short of space, and the bucket's trash reaches back far less than in the last two days. "
-        "While a metadata disk is full, it takes no new deletions."
+        "While a metadata disk is full, it takes no new deletions. "
+        "Or the bucket is a deleted one, and the control group has no room for so many."
     ),
     impact="Those deletions can no longer be undone from the trash.",
     diagnosis="Check how far back the trash reaches, and whether a client writes or overwrites more than usual.",
@@ -49,18 +50,4 @@ SHRINKING = Rule(
     mitigation="Restore what you need now. Stop the client, add disks, or shorten `trash.period` for busy buckets.",
     runbook="docs/nodes.md#space-and-the-trash",
 )
-THINNED = Rule(
-    name="TrashThinned",
-    condition=Threshold(flag("dwd.trash.thinning", "bucket"), says="Often rewritten keys lost states"),
-    severity=Severity.INFO,
-    for_seconds=0,
-    clear_seconds=10 * MINUTE,
-    summary="The trash of bucket {bucket} keeps only some states of often rewritten keys",
-    meaning="Within the last hour, a key was rewritten more often than the trash keeps states for it.",
-    impact="The key's last states can return, as can the one before each writer's first change. Others may not.",
-    diagnosis="Look for keys with many entries. A status file or a lock file is the usual cause.",
-    command="dwctl trash list {bucket} --since 1h",
-    mitigation="Enable versioning if every state matters. Otherwise no action is needed.",
-    runbook="docs/trash.md#the-trash",
-)
-SECTIONS = {"Destructive operations": (EMPTIED, SHRINKING, THINNED)}
+SECTIONS = {"Destructive operations": (EMPTIED, SHRINKING)}

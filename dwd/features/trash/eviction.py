@@ -10,7 +10,7 @@ import structlog
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.features.context import FeatureContext
 from dwd.features.trash.core.fairness import BucketId, Claim, choose_claim
 from dwd.features.trash.losses import LossReporter
@@ -18,7 +18,8 @@ from dwd.features.trash.survey import Place, get_survey
 from dwd.meta.core.control.commands import Holder
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, END_OF_TIME, DropTrash, TrashTotal
 from dwd.meta.core.shard.trash.state import Loss
-from dwd.meta.trash.buckets import exists, find_owner
+from dwd.meta.trash.buckets import DeletedBucket, DeletedBuckets, exists, find_owner
+from dwd.runtime.concurrency import for_each_concurrent
 
 COMMANDS_MAX = 16
 COMMAND_SECONDS = 3.0
@@ -30,6 +31,8 @@ PORTIONS = 4
 """The bucket that gives way is chosen at least this often in a step."""
 AGE_SHARE, SPAN_MS_MIN = 0.05, 250
 """The order of a bucket's entries across shards is exact to this share of their age."""
+BUCKETS_AT_ONCE = 32
+_NO_RECORDS = "the control group has no room for more deleted buckets"
 
 type Weights = Mapping[Place, int]
 
@@ -92,7 +95,7 @@ class Evictor:
                 del self._doubts[place]
                 if receipt.count:
                     lost[place] += receipt.size if is_weighed else math.ceil(receipt.count * entry_weight)
-                    await self._report(total, receipt.count)
+                    self._report(total, receipt.count)
                 await self._survey.read_shard(place.group, linearizable=True)
                 self._outages.pop(place.group, None)
             except DwError as error:
@@ -106,7 +109,7 @@ class Evictor:
                 self._outages[place.group] = (self._outages.get(place.group, (now, now))[0], now)
         return lost
 
-    async def report_late_drops(self) -> Counter[Place]:
+    def report_late_drops(self) -> Counter[Place]:
         """Reports the drops that committed without an answer, and returns the weight that they took off devices."""
         now, lost = self._clock.monotonic(), Counter[Place]()
         self._doubts = {place: doubt for place, doubt in self._doubts.items() if now < doubt.sent_at + DOUBT_SECONDS}
@@ -117,8 +120,27 @@ class Evictor:
                 del self._doubts[place]
                 self._outages.pop(place.group, None)
                 lost[place] = doubt.block_weight
-                await self._report(before, max(1, before.entries - (after.entries if after else 0)))
+                self._report(before, max(1, before.entries - (after.entries if after else 0)))
         return +lost
+
+    async def evict_deleted_buckets(self) -> bool:
+        """Forgets some deleted buckets if they overfill their room in the control group. Returns whether it did.
+
+        Their entries then expire.
+        """
+        if not self._meta.leads(CONTROL_GROUP):
+            return False
+        store = DeletedBuckets(self._meta, self._clock)
+
+        async def forget(bucket: DeletedBucket) -> None:
+            if not exists(self._meta.view, bucket.name, bucket.created):  # a restore may have begun meanwhile
+                age_seconds = max(0, self._clock.unix_ms() - stamp_ms(bucket.deleted)) / 1000
+                self._losses.report(bucket.name, Loss.EVICTED, bucket.entries, age_seconds, _NO_RECORDS)
+                await store.forget(bucket)
+
+        surplus = await store.choose_surplus()
+        await for_each_concurrent(surplus, forget, at_once=BUCKETS_AT_ONCE)
+        return bool(surplus)
 
     def _list_claims(self, weights: Weights, totals: Mapping[Place, TrashTotal]) -> list[Claim]:
         view, places = self._meta.view, defaultdict[BucketId, list[Place]](list)
@@ -142,9 +164,9 @@ class Evictor:
         age_ms = self._clock.unix_ms() - stamp_ms(oldest)
         return stamp_from_unix_ms(stamp_ms(oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
 
-    async def _report(self, total: TrashTotal, entries: int) -> None:
+    def _report(self, total: TrashTotal, entries: int) -> None:
         age_seconds = max(0, self._clock.unix_ms() - stamp_ms(total.oldest)) / 1000
-        await self._losses.report(total.bucket, Loss.EVICTED, entries, age_seconds)
+        self._losses.report(total.bucket, Loss.EVICTED, entries, age_seconds)
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + COMMAND_SECONDS

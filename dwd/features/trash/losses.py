@@ -1,4 +1,7 @@
-"""Reports, by bucket, whatever the trash loses before its time: with a counter, an event and the gauge of an alert."""
+"""Reports, by bucket, whatever the trash loses before its time, with a counter and an event.
+
+A loss for lack of room also sets the gauge of an alert. Thinning does not, because any status file causes it.
+"""
 
 from __future__ import annotations
 
@@ -7,15 +10,18 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
+from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.base.units import HOUR_SECONDS
+from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import DAY_MS, HOUR_SECONDS
 from dwd.features.trash import signals
 from dwd.features.trash.core.reach import Reach
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.shard.trash.state import Loss
+from dwd.meta.events import record
 from dwd.meta.store.meter import LossCount
-from dwd.meta.trash.buckets import record_loss
 from dwd.meta.trash.settings import trash_seconds
 from dwd.runtime.observability.metrics import Counter, Reading
 
@@ -42,16 +48,18 @@ class LossReporter:
         self._reaches = {loss: dict[str, Reach]() for loss in Loss}
         """The buckets with each kind of loss, the latest last."""
         self._short_at = -math.inf
+        self.unrecorded: dict[tuple[str, Loss], str] = {}
+        """The reasons of the events that are still to be recorded."""
 
-    def read_lost(self, *losses: Loss) -> Reading:
-        """Returns the share of its reach that each bucket has recently lost in one of these ways."""
+    def read_lost(self) -> Reading:
+        """Returns the share of its reach that each bucket has recently lost for lack of room."""
         now, shares = self._clock.monotonic(), dict[str, float]()
-        for loss in losses:
+        for loss in (Loss.EVICTED, Loss.SKIPPED):
             for bucket, reach in list(self._reaches[loss].items())[-ALERTS_MAX:]:
                 shares[bucket] = max(reach.get_lost(now), shares.get(bucket, 0.0))
         return [(share, {"bucket": bucket}) for bucket, share in shares.items()]
 
-    async def report_from_shards(self, counts: Iterable[LossCount]) -> None:
+    def report_from_shards(self, counts: Iterable[LossCount]) -> None:
         """Reports what the shards that this node leads have counted. Every replica counts the same."""
         meta, now = self._meta, self._clock.monotonic()
         if meta.disk_shortages.by_node():
@@ -61,9 +69,9 @@ class LossReporter:
             # A shard also skips the versions of a bucket whose trash is off, and cannot tell the two apart.
             is_intended = loss is Loss.SKIPPED and not (was_short and trash_seconds(meta.view.topology(), bucket))
             if meta.leads(group) and not is_intended:
-                await self.report(bucket, loss, count)
+                self.report(bucket, loss, count)
 
-    async def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0) -> None:
+    def report(self, bucket: str, loss: Loss, entries: int, age_seconds: float = 0.0, reason: str = "") -> None:
         """Reports entries, of which the oldest was removed `age_seconds` ago."""
         kind, reaches, now = _KINDS[loss], self._reaches[loss], self._clock.monotonic()
         kind.counter.add(entries, bucket=bucket)
@@ -72,7 +80,24 @@ class LossReporter:
         reach.record_drop(age_seconds / period_seconds if age_seconds < period_seconds else 1.0, now)
         if len(reaches) > FOLLOWED_MAX:
             del reaches[next(iter(reaches))]
-        if now >= reach.report_at:
-            with suppress(DwError):  # the next loss tries again
-                await record_loss(self._meta, self._clock, bucket, loss, kind.reason)
-                reach.report_at = now + HOUR_SECONDS
+        if now >= reach.report_at and len(self.unrecorded) < FOLLOWED_MAX:
+            self.unrecorded[bucket, loss], reach.report_at = reason or kind.reason, now + HOUR_SECONDS
+
+    async def record_events(self) -> None:
+        """Stops at the first failure, so that the control group cannot hold up eviction. The next call continues."""
+        with suppress(DwError):
+            for (bucket, loss), reason in list(self.unrecorded.items()):
+                await self._record_event(bucket, loss, reason)
+                del self.unrecorded[bucket, loss]
+
+    async def _record_event(self, bucket: str, loss: Loss, reason: str) -> None:
+        """Adds the loss to the cluster's history, once a day for each bucket and kind."""
+        what = "did not keep deleted objects" if loss is Loss.SKIPPED else "dropped entries early"
+        event = RecordEvent(
+            kind=f"bucket.{loss}",
+            text=f"the trash of bucket {bucket} {what}, because {reason}",
+            about=(subjects.bucket(bucket),),
+            severity=Severity.INFO if loss is Loss.THINNED else Severity.WARNING,
+            key=f"{loss}.{self._clock.unix_ms() // DAY_MS}.{bucket}",
+        )
+        await record(self._meta, event, deadline=self._clock.monotonic() + CALL_SECONDS)

@@ -34,12 +34,6 @@ THINNED = counter(
     labels=("bucket",),
     needed_by=Audience.PLANNERS,
 )
-THINNING = gauge(
-    "dwd.trash.thinning",
-    "1 for each bucket whose often rewritten keys lost states from the trash in the last hour",
-    labels=("bucket",),
-    needed_by=Audience.ON_CALL,
-)
 EMPTIED = gauge(
     "dwd.trash.emptied",
     "1 for each bucket that lost most of its objects in the last day; reported by the control group leader",

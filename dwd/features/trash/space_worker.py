@@ -27,7 +27,6 @@ from dwd.features.trash.disks import LocalDisks
 from dwd.features.trash.eviction import Evictor
 from dwd.features.trash.losses import LossReporter
 from dwd.features.trash.survey import Place, compute_reach_seconds, get_survey
-from dwd.meta.core.shard.trash.state import Loss
 from dwd.meta.disk.reclaiming import KIND, Reclaimable
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.records import Records
@@ -73,13 +72,13 @@ class TrashSpaceWorker:
 
     @property
     def quiet_seconds(self) -> float:
-        return QUIET_SECONDS if self._is_reclaiming else UNTIL_CHANGE
+        return QUIET_SECONDS if self._is_reclaiming or self.losses.unrecorded else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Measures the disks, and takes the next step for one that is short of space."""
-        await self.losses.report_from_shards(self._context.get(Databases).meter.pop_losses())
+        self.losses.report_from_shards(self._context.get(Databases).meter.pop_losses())
         await self._survey.refresh(remote_seconds=ROOMY_SECONDS if self._is_short else REMOTE_SECONDS)
-        self._follow_blocks(await self.evictor.report_late_drops())
+        self._follow_blocks(self.evictor.report_late_drops())
         devices = await self._measure_devices()
         unhelped = self._find_unhelped(devices)
         if unhelped:
@@ -101,6 +100,8 @@ class TrashSpaceWorker:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)
         await self._publish_report(spaces, devices)
+        has_more |= await self.evictor.evict_deleted_buckets()
+        await self.losses.record_events()
         is_tight = self._is_short or any(space.room < TIGHT_BYTES for space in spaces.values())
         pause = TIGHT_SECONDS if is_tight else ROOMY_SECONDS
         self.idle_seconds = pause + SECONDS_PER_BUCKET * len(self._survey.list_totals())
@@ -239,8 +240,7 @@ def build_workers(context: FeatureContext) -> tuple[TrashSpaceWorker]:
     for stop in (
         signals.SIZE.watch(lambda: if_leading(sum(total.size for total in totals()))),
         signals.REACH.watch(lambda: if_leading(compute_reach_seconds(totals(), context.clock.unix_ms()))),
-        signals.REACH_LOST.watch(lambda: worker.losses.read_lost(Loss.EVICTED, Loss.SKIPPED)),
-        signals.THINNING.watch(lambda: worker.losses.read_lost(Loss.THINNED)),
+        signals.REACH_LOST.watch(worker.losses.read_lost),
     ):
         context.stack.callback(stop)
     return (worker,)

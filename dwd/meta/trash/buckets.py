@@ -8,32 +8,27 @@ from __future__ import annotations
 import math
 from collections import Counter
 
-from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, stamp_ms
 from dwd.base.json_form import from_json
-from dwd.base.limits import CALL_SECONDS
 from dwd.base.policy import Policy
-from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import Quota
-from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.records.table import RECORDS_MAX
 from dwd.meta.core.control.rows import AtRest
 from dwd.meta.core.shard.bundles.members import is_member_name
 from dwd.meta.core.shard.rows import OwnedBlock
-from dwd.meta.core.shard.trash.state import Loss
-from dwd.meta.events import record
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 
 KIND = "trash.bucket"
 PIECE_KIND = "trash.configuration"
-BUCKETS_MAX = 20_000
-"""The deleted buckets for which the control group has room. Beyond it, the owner with the most loses its oldest."""
-FORGOTTEN_SHARE = 0.001
-"""The share of that owner's buckets that go together, so that few deletions read all records."""
+RECORDS_KEPT = RECORDS_MAX // 4
+"""The room for both kinds in the control group. Compliance may take half of its records, and others need the rest."""
+FORGOTTEN_SHARE = 0.01
+"""The number of buckets that go together, as a share of that room. It makes reading all records rare."""
 PAGE_ROWS_MIN = 500
 """A page with fewer records is the last. The first page is cached."""
 
@@ -88,18 +83,19 @@ class DeletedBuckets:
         await self.pieces.trim(0, prefix=f"{bucket.record_name}/")
         await self.records.remove(bucket.record_name)
 
-    async def make_room(self) -> None:
-        """Forgets some deleted buckets if there are BUCKETS_MAX. Their entries then expire."""
-        if self._meta.view.count_records(KIND) < BUCKETS_MAX:
-            return
+    async def choose_surplus(self) -> list[DeletedBucket]:
+        """Returns the next buckets to forget if their records exceed the room: the oldest of owners with the most."""
+        view = self._meta.view
+        if not view.has_records(KIND) or view.count_records(KIND) + view.count_records(PIECE_KIND) <= RECORDS_KEPT:
+            return []
         deleted = [kept.value async for kept in self.records.each()]
-        ((owner, _),) = Counter(bucket.owner for bucket in deleted).most_common(1)
-        own = sorted((bucket for bucket in deleted if bucket.owner == owner), key=lambda bucket: bucket.deleted)
-        for bucket in own[: math.ceil(FORGOTTEN_SHARE * len(own))]:
-            await record_loss(
-                self._meta, self._clock, bucket.name, Loss.EVICTED, "its owner has deleted too many buckets"
-            )
-            await self.forget(bucket)
+        counts, ranked = Counter[str](), list[tuple[int, DeletedBucket]]()
+        for bucket in sorted(deleted, key=lambda bucket: -bucket.deleted):
+            if not exists(view, bucket.name, bucket.created):
+                counts[bucket.owner] += 1
+                ranked.append((counts[bucket.owner], bucket))
+        ranked.sort(key=lambda pair: (-pair[0], pair[1].deleted))
+        return [bucket for _, bucket in ranked[: math.ceil(FORGOTTEN_SHARE * RECORDS_KEPT)]]
 
 
 def list_records(view: ControlView, name: str = "") -> list[DeletedBucket]:
@@ -129,19 +125,6 @@ def find_owner(view: ControlView, name: str, created: int) -> str:
     if (row := view.bucket(name)) is not None and row.created == created:
         return row.owner
     return deleted.owner if (deleted := find_record(view, name, created)) else ""
-
-
-async def record_loss(meta: MetaClient, clock: Clock, bucket: str, loss: Loss, reason: str) -> None:
-    """Records in the cluster's history, once a day for each kind of loss, that a bucket's trash lacks entries."""
-    what = "did not keep deleted objects" if loss is Loss.SKIPPED else "dropped entries early"
-    event = RecordEvent(
-        kind=f"bucket.{loss}",
-        text=f"the trash of bucket {bucket} {what}, because {reason}",
-        about=(subjects.bucket(bucket),),
-        severity=Severity.INFO if loss is Loss.THINNED else Severity.WARNING,
-        key=f"{loss}.{clock.unix_ms() // DAY_MS}.{bucket}",
-    )
-    await record(meta, event, deadline=clock.monotonic() + CALL_SECONDS)
 
 
 def list_deleted_buckets(view: ControlView, name: str = "") -> list[DeletedBucket]:

@@ -172,11 +172,9 @@ def watch_counter(monkeypatch: pytest.MonkeyPatch, loss: Loss) -> Mock:
     return counter
 
 
-@proves("TrashThinned")
-async def test_thinned_states_are_reported_by_bucket_without_a_warning(alerts: Bench, site: Site, monkeypatch) -> None:
+async def test_thinned_states_are_reported_by_bucket_without_an_alert(alerts: Bench, site: Site, monkeypatch) -> None:
     counter = watch_counter(monkeypatch, Loss.THINNED)
     worker, rewrites = await site.start(), 50
-    await alerts.is_quiet("TrashThinned")
     for _ in range(rewrites + 1):
         await site.put(0)
         await settle(worker)
@@ -185,9 +183,6 @@ async def test_thinned_states_are_reported_by_bucket_without_a_warning(alerts: B
     (event,) = site.node.meta.view.events(ListEvents(kinds=("bucket.trash_thinned", "bucket.trash_evicted"))).events
     assert (event.kind, event.severity.name, "bucket aaa" in event.text) == ("bucket.trash_thinned", "INFO", True)
     await alerts.is_quiet("TrashShrinking")
-    assert dict((await alerts.fires("TrashThinned")).labels) == {"bucket": "aaa"}
-    site.seconds_ahead = 3_600
-    await alerts.resolves("TrashThinned")
 
 
 async def test_deletions_on_a_full_metadata_disk_are_reported_by_bucket(alerts: Bench, site: Site, monkeypatch) -> None:
@@ -206,6 +201,19 @@ async def test_deletions_on_a_full_metadata_disk_are_reported_by_bucket(alerts: 
     (event,) = meta.view.events(ListEvents(kinds=("bucket.trash_skipped",))).events
     assert (event.about, event.severity.name) == ((subjects.bucket("aaa"),), "WARNING")
     assert dict((await alerts.fires("TrashShrinking")).labels) == {"bucket": "aaa"}
+
+
+async def test_events_are_tried_once_a_pass_until_the_control_group_answers(site: Site, monkeypatch) -> None:
+    worker = await site.start()
+    for bucket in BUCKETS:
+        worker.losses.report(bucket, Loss.SKIPPED, 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(losses, "record", record := AsyncMock(side_effect=OutcomeUnknown("test.lost", "no answer")))
+        await settle(worker)
+        assert (record.await_count, worker.quiet_seconds) == (1, space_worker.QUIET_SECONDS)
+    await settle(worker)
+    assert len(site.node.meta.view.events(ListEvents(kinds=("bucket.trash_skipped",))).events) == len(BUCKETS)
+    assert worker.quiet_seconds == space_worker.UNTIL_CHANGE
 
 
 async def test_deletions_before_the_trash_was_turned_on_are_not_reported(site: Site) -> None:
@@ -523,9 +531,9 @@ async def test_refused_write_waits_only_while_the_trash_has_space(site: Site, mo
 
 
 async def test_deleted_bucket_stays_while_another_owner_deletes_too_many(
-    site: Site, monkeypatch: pytest.MonkeyPatch
+    alerts: Bench, site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(buckets, "BUCKETS_MAX", 4)
+    monkeypatch.setattr(buckets, "RECORDS_KEPT", 8)
     monkeypatch.setattr(buckets, "PAGE_ROWS_MIN", 2)
     monkeypatch.setattr(table, "PAGE_MAX", 2)
     service, meta = site.node.service, site.node.meta
@@ -536,6 +544,14 @@ async def test_deleted_bucket_stays_while_another_owner_deletes_too_many(
         await service.create_bucket(replace(ADMIN, user="tests"), name, deadline=soon())
         await site.churn(name, 2)
         await service.delete_bucket(ADMIN, name, deadline=soon())
+        if name == "test2":
+            worker = await site.start()
+            assert len(buckets.list_deleted_buckets(meta.view)) == 4
+            await alerts.is_quiet("TrashShrinking")
+        elif name == "test3":
+            await settle(worker)
+            assert dict((await alerts.fires("TrashShrinking")).labels) == {"bucket": "test0"}
+    await settle(worker)
     assert [bucket.name for bucket in buckets.list_deleted_buckets(meta.view)] == ["test4", "test3", "test2", "aaa"]
     events = meta.view.events(ListEvents(kinds=("bucket.trash_evicted",))).events
     assert [event.about for event in events] == [(subjects.bucket("test0"),), (subjects.bucket("test1"),)]
